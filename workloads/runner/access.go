@@ -28,8 +28,8 @@ const SecretKeyEnv = "RMQBENCH_SECRET_KEY"
 // precedence. SecretKey is ignored if there is no access key.
 type Credentials struct{ AccessKey, SecretKey string }
 
-// resolve completes the credentials in p, so that started brokers know the user, and returns how
-// clients connect. broker holds the overrides of broker settings.
+// resolve completes the credentials in p, so that the brokers that the run starts know the user, and returns the access
+// settings for clients. broker holds the overrides of broker settings.
 func (c Credentials) resolve(p *profiles.Profile, broker map[string]string) (access wire.Access, err error) {
 	if err := wire.CheckFrameLimit(); err != nil {
 		return access, err
@@ -60,7 +60,7 @@ func (c Credentials) resolve(p *profiles.Profile, broker map[string]string) (acc
 	return newAccess(*a)
 }
 
-// newAccess loads the files of a.
+// newAccess loads the TLS files that a names, and returns the access settings for clients.
 func newAccess(a profiles.Access) (wire.Access, error) {
 	access, err := wire.NewAccess(a.AccessKey, a.SecretKey, a.TLS, a.CA)
 	if err != nil {
@@ -72,7 +72,8 @@ func newAccess(a profiles.Access) (wire.Access, error) {
 	if err != nil {
 		return access, i18n.Errorf("tlsCert and tlsKey must be PEM files with a certificate and its unencrypted key: %w", err)
 	}
-	// Config.Certificates would withhold a certificate whose issuer the server does not list, and the server would report none.
+	// With Config.Certificates, the client would withhold a certificate whose issuer the server does not list, and the
+	// server would report that the client has no certificate.
 	access.TLS.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	return access, nil
 }
@@ -86,13 +87,14 @@ func adminAccess(p *profiles.Profile) (wire.Access, error) {
 	return newAccess(a)
 }
 
-// connectAdmin returns an admin client, which the caller must close, for the cluster that o.Profile and o.Set describe. The error is
-// unsuitable if that is not an external RocketMQ cluster with known name servers.
+// connectAdmin returns an admin client for the cluster that o.Profile and o.Set describe. The caller must close the client.
+// If the target is not an external RocketMQ cluster with known name servers, the argument unsuitable is returned as the
+// error.
 func connectAdmin(o Options, unsuitable error) (*Job, *wire.Admin, error) {
 	if p, err := profiles.Load(cmp.Or(o.Profile, profiles.DefaultName)); err == nil && (p.Kind != profiles.External || !p.System.HasNameServers()) {
 		return nil, nil, unsuitable
 	}
-	o.Workload, o.Driver = workloads.LibraryPrefix+"smoke", wire.Name // is not run; every target supports it
+	o.Workload, o.Driver = workloads.LibraryPrefix+"smoke", wire.Name // required by Prepare, but never run
 	j, err := Prepare(o)
 	if err != nil {
 		return nil, nil, err
@@ -163,8 +165,8 @@ func explainAuthError(err error, p *profiles.Profile) error {
 	return i18n.Errorf("%s (%w)", help, err)
 }
 
-// isCertificateRefused reports whether a server has ended the handshake because of the client's certificate, or its absence.
-// Package tls has no exported type for the alerts of a peer.
+// isCertificateRefused reports whether a server has ended the handshake because of the client's certificate or the lack of a
+// certificate. Package tls has no exported type for the alerts that a peer sends.
 func isCertificateRefused(err error) bool {
 	alert, ok := errors.AsType[*net.OpError](err)
 	return errors.Is(err, wire.ErrClientCertificate) || ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate")

@@ -15,14 +15,14 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// History has the IDs of the runs of one command. An overloaded run leaves messages in existing groups, and a later run
-// of the same command may consume those. The zero value is ready for use, and it is safe for concurrent use.
+// History holds the IDs of the runs of one command. An overloaded run leaves messages in existing groups, and a later run
+// of the same command may consume these messages. The zero value is ready for use. A History is safe for concurrent use.
 type History struct {
 	mu  sync.Mutex
 	ids []string
 }
 
-// add records a run, and returns the earlier ones.
+// add records the ID of a run, and returns the IDs of the earlier runs.
 func (h *History) add(id string) (earlier []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -30,7 +30,7 @@ func (h *History) add(id string) (earlier []string) {
 	return earlier
 }
 
-// sharedGroups returns the groups of the plan in which the user allows the run to consume the messages of others.
+// sharedGroups returns the plan's groups in which the user allows the run to consume messages that it did not send.
 func (j *Job) sharedGroups() (names []string) {
 	for _, c := range j.Plan.Consumers {
 		if j.Profile.AllowsSharing(c.Name) {
@@ -40,7 +40,7 @@ func (j *Job) sharedGroups() (names []string) {
 	return names
 }
 
-// checkClientOnly returns an error if plan or p need admin requests that p rules out.
+// checkClientOnly returns an error if the plan or the profile needs admin requests that the profile does not allow.
 func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 	advice := i18n.Sprintf("use an account with admin rights, without provision=false")
 	if len(p.NameServers) == 0 {
@@ -74,8 +74,8 @@ func checkClientOnly(plan *workloads.Plan, p *profiles.Profile) error {
 		}})
 }
 
-// checkConsumesOnly returns an error unless a plan without producers gets existing topics, and the user's consent to take
-// their messages.
+// checkConsumesOnly checks a plan without producers. Such a plan needs existing topics, and the user's consent to consume
+// the messages in them.
 func checkConsumesOnly(plan *workloads.Plan, p *profiles.Profile) error {
 	if !plan.ConsumesOnly() {
 		return nil
@@ -98,8 +98,9 @@ func checkConsumesOnly(plan *workloads.Plan, p *profiles.Profile) error {
 	return nil
 }
 
-// newObserver returns the client that observes the target with a client's rights, or nil if no address speaks the
-// remoting protocol. It takes the path of the load if it can.
+// newObserver returns a client that observes the target without admin rights, or nil if no address speaks the remoting
+// protocol. The client connects to the same addresses as the load if the load uses remoting, and otherwise to the name
+// servers.
 func (r *run) newObserver(cluster profiles.Cluster) (*wire.Observer, error) {
 	addresses := r.entryPoints(cluster)
 	if r.protocol() != profiles.Remoting {
@@ -111,8 +112,8 @@ func (r *run) newObserver(cluster profiles.Cluster) (*wire.Observer, error) {
 	return wire.NewObserver(wire.Options{NameServers: addresses, Log: r.log, Access: r.access})
 }
 
-// newPreflight returns the checks before the load, and a function that ends them. There are none for brokers that
-// the run has started and reaches directly.
+// newPreflight returns the checks that run before the load, and a function that closes their client. There are no checks
+// for brokers that the run has started and reaches without a proxy.
 func (r *run) newPreflight(cluster profiles.Cluster, client driver.Driver) (_ driver.Preflight, closeIt func(), err error) {
 	own, _ := client.(driver.Preflight)
 	switch {
@@ -125,8 +126,8 @@ func (r *run) newPreflight(cluster profiles.Cluster, client driver.Driver) (_ dr
 	return observer, func() { _ = observer.Close() }, err
 }
 
-// listBrokers returns the addresses of the replicas by broker name and broker ID. In client-only mode they come from
-// the route of the first topic. Without name servers there are none.
+// listBrokers returns the addresses of the replicas by broker name and broker ID. In client-only mode the addresses come
+// from the route of the first topic. Without name servers the result is empty.
 func (r *run) listBrokers(ctx context.Context, client *wire.Inspector, cluster profiles.Cluster) map[string]map[int64]string {
 	if !r.Profile.ClientOnly() {
 		return client.Brokers(ctx, cluster.NameServers(), r.Profile.Cluster)
@@ -134,12 +135,12 @@ func (r *run) listBrokers(ctx context.Context, client *wire.Inspector, cluster p
 	return client.BrokersOfTopic(ctx, cluster.NameServers(), r.existingName(r.Plan.Topics[0]))
 }
 
-// existingName returns the name of a topic in client-only mode; with a count, that of the first one.
+// existingName returns the name of a topic in client-only mode. For a topic with a count, it returns the first name.
 func (j *Job) existingName(t workloads.Topic) string {
 	return workloads.TopicNames(load.InNamespace(j.Profile.Namespace, t.Name), t.Count)[0]
 }
 
-// explainSetupError adds what to change to an error of the checks before the load. It returns other errors unchanged.
+// explainSetupError adds advice to an error from the checks before the load. It returns other errors unchanged.
 func explainSetupError(err error, p *profiles.Profile) error {
 	asTheyAre := i18n.Sprintf(
 		"; client-only mode uses the workload's names as they are, with namespace%% before them if --set namespace is given")

@@ -77,7 +77,7 @@ func warnNoEffect(plan *workloads.Plan, p *profiles.Profile, c driver.Capabiliti
 	return warnings
 }
 
-// checkPopLimits returns an error for the settings that RocketMQ does not apply to consumers that pop, as all do over gRPC.
+// checkPopLimits returns an error for settings that RocketMQ does not apply to POP consumers. All gRPC consumers use POP.
 func checkPopLimits(plan *workloads.Plan, p *profiles.Profile, overGRPC bool) error {
 	const maxPopBatch = 32
 	for _, c := range plan.Consumers {
@@ -91,7 +91,7 @@ func checkPopLimits(plan *workloads.Plan, p *profiles.Profile, overGRPC bool) er
 	return nil
 }
 
-// CheckThreshold returns an error if the job's target and driver cannot measure a further threshold.
+// CheckThreshold returns an error if the job's target and driver cannot measure the additional threshold t.
 func (j *Job) CheckThreshold(t workloads.Threshold) error {
 	plan := *j.Plan
 	plan.Thresholds = []workloads.Threshold{t}
@@ -99,7 +99,8 @@ func (j *Job) CheckThreshold(t workloads.Threshold) error {
 	return err
 }
 
-// warnNoFailover warns if plan has faults of a master that no replica can replace. A restart needs none.
+// warnNoFailover warns if plan injects a fault into a master that no replica can replace. Restart and corrupt faults need
+// no failover, and cause no warning.
 func warnNoFailover(plan *workloads.Plan, p *profiles.Profile) []i18n.Message {
 	ofMaster := func(f *faults.Fault) bool {
 		role, _ := faults.ParseRole(f.Target)
@@ -124,9 +125,9 @@ func checkFaults(plan *workloads.Plan, p *profiles.Profile) error {
 	return UsageError(errors.Join(all...))
 }
 
-// omitUnsupportedFaults removes the kinds of fault that this machine does not support from plan, and returns a
-// warning for each. It removes nothing if no fault would remain, because the run would be pointless. Nor does it
-// remove power cuts for lack of privileges, because the run would then suggest that the data survives them.
+// omitUnsupportedFaults removes the kinds of fault that this machine does not support from plan, and returns a warning for
+// each. It removes nothing if no fault would remain, because the run would be pointless. Power cuts of nodes that the run
+// starts are never removed, because the run would then suggest that the data survives them.
 func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupported func(feature string) i18n.Message) []i18n.Message {
 	of, why := map[faults.Action]int{}, map[faults.Action]i18n.Message{}
 	all, omitted := plan.Faults(), 0
@@ -161,7 +162,7 @@ func targetCapabilities(p *profiles.Profile) driver.Capabilities {
 
 // checkRocketMQLimits checks the limits that RocketMQ has with every driver.
 func checkRocketMQLimits(plan *workloads.Plan) error {
-	for _, g := range plan.Producers { // also over gRPC, because proxies forward in frames
+	for _, g := range plan.Producers { // the limit also applies over gRPC, because proxies forward in remoting frames
 		if err := wire.CheckSendSize(g.LargestSend()); err != nil {
 			return i18n.Errorf("producer group %s: %w", g.Name, err)
 		}
@@ -174,7 +175,7 @@ func checkRocketMQLimits(plan *workloads.Plan) error {
 }
 
 // checkVersions returns an error if the version of an external broker lacks a feature that the plan needs. Prepare has
-// checked that for started nodes.
+// already checked the versions of the nodes that the run starts.
 func (j *Job) checkVersions(nodes []results.Node) error {
 	for _, n := range nodes {
 		if j.Profile.Kind != profiles.External || n.Role != profiles.RoleBroker || n.Version == "" {
@@ -210,8 +211,8 @@ func compileSQL(expression string) (driver.Selector, error) {
 	return rocketmq.NewSelector(f), nil
 }
 
-// checkSQL returns why brokers would reject a filter expression: the first line of their remark, without the
-// name of the Java exception.
+// checkSQL returns the reason why brokers would reject a filter expression, or nil. The reason is the first line of the
+// broker's remark, without the name of the Java exception.
 func checkSQL(expression string) error {
 	_, err := filter.Compile(expression)
 	if err == nil {

@@ -26,8 +26,8 @@ func (o *Options) confirm(ctx context.Context, consequences i18n.Message) error 
 	return err
 }
 
-// confirmSending implements load.Config.Confirm. It tells the user who else will get the messages of the run. blind
-// says that the run cannot see the members and backlogs of its own groups.
+// confirmSending implements load.Config.Confirm. It tells the user who else will get the messages of the run. blind is true
+// if the run cannot see the members and backlogs of its own groups.
 func (r *run) confirmSending(ctx context.Context, topics []string, blind bool) error {
 	if r.Profile.Kind != profiles.External {
 		return nil
@@ -47,7 +47,8 @@ func (r *run) confirmSending(ctx context.Context, topics []string, blind bool) e
 	return r.Options.confirm(ctx, i18n.Sprintf("The run sends test messages to the existing topic %s.\n%s", results.ListNames(topics), receivers))
 }
 
-// otherGroups returns the sorted names of the groups that will get messages of the topics without the run consuming them.
+// otherGroups returns the sorted names of the groups that will receive messages of the topics, except for the groups in
+// which the run itself consumes these topics.
 func (r *run) otherGroups(ctx context.Context, topics []string) (all []string, err error) {
 	client := wire.NewInspector(r.adminAccess)
 	defer client.Close()
@@ -63,7 +64,8 @@ func (r *run) otherGroups(ctx context.Context, topics []string) (all []string, e
 	return slices.Compact(all), nil
 }
 
-// consumes reports whether the run takes the messages of an existing group in a topic. Both have their names on the target.
+// consumes reports whether the run consumes a topic in an existing group. group and topic are the names on the target,
+// including the namespace.
 func (r *run) consumes(group, topic string) bool {
 	return slices.ContainsFunc(r.Plan.Consumers, func(c workloads.Consumer) bool {
 		return !c.Broadcast && load.InNamespace(r.Profile.Namespace, c.Name) == group &&
@@ -71,8 +73,9 @@ func (r *run) consumes(group, topic string) bool {
 	})
 }
 
-// announceOwnTopics says under which names the run creates its topics on an external target. If the target has a topic
-// with the workload's name, the user may have meant that one, so the verdict says it too.
+// announceOwnTopics tells the user the names of the topics that the run creates on an external target. If the target
+// already has a topic with the name in the workload, the user may have meant the existing topic, so the verdict gets a
+// warning.
 func (r *run) announceOwnTopics(ctx context.Context, admin driver.Admin) {
 	var names []string
 	for _, t := range r.Plan.Topics {

@@ -8,9 +8,9 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// Derive returns a workload that resembles the stored traffic of the external RocketMQ cluster that o.Profile and o.Set describe.
-// It only reads. It fills in how cfg reaches the cluster, and puts the profile's namespace before the topics. Errors in the input
-// wrap ErrUsage.
+// Derive returns a workload that resembles the stored traffic of the external RocketMQ cluster that o.Profile and o.Set
+// describe. Derive does not modify the cluster. It fills in the connection settings of cfg, and prefixes the topics with the
+// profile's namespace. Errors in the input wrap ErrUsage.
 func Derive(ctx context.Context, o Options, cfg derive.Config) (*derive.Result, error) {
 	j, admin, err := connectAdmin(o, usagef("--from-topic needs the name servers of a running RocketMQ cluster: add --namesrv HOST:PORT"))
 	if err != nil {

@@ -20,11 +20,12 @@ import (
 // DefaultDriver is the official Go client, which measures what applications see.
 const DefaultDriver = clientgo.Name
 
-// AutoDriver stands for the driver of the profile's system. RocketMQ's is DefaultDriver or, if the target serves only
-// gRPC, the driver grpc.
+// AutoDriver selects the driver by the profile's system. For RocketMQ it selects DefaultDriver, or the driver grpc if
+// the target serves only gRPC.
 const AutoDriver = "auto"
 
-// drivers is the registry of all drivers. The last one for a system must support all that the others for it do.
+// drivers is the registry of all drivers. The last driver listed for a system must support every feature that the
+// other drivers for the same system support.
 var drivers = []driver.Spec{clientgo.Spec, clientgrpc.Spec, grpc.Spec, wire.Spec, amqp.Spec, amqp091.Spec, kafka.Spec}
 
 // Drivers returns the names of all drivers, RocketMQ's first.
@@ -69,8 +70,8 @@ func (j *Job) driverOptions(addresses []string, log *slog.Logger) driver.Options
 	}
 }
 
-// driverCapabilities returns what a driver supports with the client options of p. The error says that it cannot be
-// used with p. "" and AutoDriver stand for any driver of the system.
+// driverCapabilities returns what a driver supports with the client options of p, or an error if the driver cannot be
+// used with p. The names "" and AutoDriver select the most capable driver of the system.
 func driverCapabilities(name string, p *profiles.Profile) (driver.Capabilities, error) {
 	if name == "" || name == AutoDriver {
 		name = mostCapableDriver(p)
@@ -97,8 +98,9 @@ func driversFor(protocol profiles.Protocol) i18n.Message {
 	return i18n.Join(i18n.Plains(driverNames(func(d driver.Spec) bool { return d.Protocol == string(protocol) })), " or ")
 }
 
-// chooseDriver resolves AutoDriver. It asks the first endpoint of an external target that responds. A dry run
-// and a job for a Remote connect to nothing, and go by the default port of gRPC proxies.
+// chooseDriver resolves AutoDriver. For an external target, the protocol of the first endpoint that responds decides.
+// A dry run and a job for a Remote must not connect, so they assume that an endpoint on the default gRPC port, 8081,
+// serves only gRPC.
 func (j *Job) chooseDriver() string {
 	if names := driversOf(j.Profile); !slices.Contains(names, DefaultDriver) {
 		return names[0]
@@ -140,8 +142,8 @@ func (r *run) entryPoints(cluster profiles.Cluster) []string {
 	return cluster.NameServers()
 }
 
-// newClients returns the run's driver and an admin client. For RocketMQ that is always the wire driver's, and bypasses
-// proxies. In client-only mode an observer takes its place.
+// newClients returns the run's driver and an admin client. For RocketMQ the admin client always comes from the wire
+// driver, and bypasses proxies. In client-only mode, an observer replaces the admin client.
 func (r *run) newClients(cluster profiles.Cluster) (client driver.Driver, admin driver.Admin, err error) {
 	admin, options := noAdmin{}, r.driverOptions(r.entryPoints(cluster), r.log)
 	if newAdmin := r.driverSpec().NewAdmin; newAdmin != nil {

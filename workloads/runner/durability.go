@@ -25,14 +25,14 @@ func (s overrides) applyDurability(p *profiles.Profile) error {
 			p.SetClientOption(key, value)
 		}
 	}
-	if err != nil || p.System.ReportsSettings() { // the promise follows from what the running brokers report
+	if err != nil || p.System.ReportsSettings() { // recordDurability checks the settings that the running brokers report
 		return err
 	}
 	return checkPromise(p.Promise(s.broker), p.Durability)
 }
 
-// recordDurability records the promise of the running target's weakest master. One that is weaker than the requested one
-// is an error, and any other difference a warning.
+// recordDurability records the durability that the weakest master of the running target promises. A promise weaker than
+// the requested durability is an error, and any other difference is a warning.
 func (r *run) recordDurability() error {
 	settings := []map[string]string{r.overrides.broker}
 	if r.Profile.System.ReportsSettings() { // a slave's brokerRole says nothing about its master's
@@ -67,7 +67,7 @@ func (r *run) recordDurability() error {
 	return nil
 }
 
-// checkPromise returns a usage error if a promise is known to be weaker than the requested one.
+// checkPromise returns a usage error if a promise is known to be weaker than the requested durability.
 func checkPromise(promise target.Promise, want profiles.Durability) error {
 	weaker := promise.Level == target.Memory || want == target.Replicated || want == target.Fsync && promise.Settings["flushDiskType"] == "ASYNC_FLUSH"
 	if !weaker || want == "" || promise.Level == "" || promise.Level == want {

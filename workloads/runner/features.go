@@ -22,10 +22,10 @@ import (
 )
 
 // PrepareFeatures returns a job for each profile, for Job.Features. It ignores o.Workload, o.Profile and o.Driver:
-// RocketMQ is reached by the driver wire, which has all its features.
+// each job uses the most capable driver of its system, which is wire for RocketMQ.
 func PrepareFeatures(o Options, names []string) (jobs []*Job, err error) {
 	sets := o.Set
-	o.Workload = "smoke" // is not run; every target supports it
+	o.Workload = "smoke" // Prepare needs a workload, and every target supports smoke; it is never run
 	for _, o.Profile = range names {
 		o.Set = slices.DeleteFunc(slices.Clone(sets), func(set string) bool { return isForOthers(set, o.Profile, names) })
 		p, err := profiles.Load(o.Profile)
@@ -46,14 +46,14 @@ func PrepareFeatures(o Options, names []string) (jobs []*Job, err error) {
 		if j.Profile.ClientOnly() {
 			return nil, usagef("the experiments create topics and groups: add --namesrv, and omit provision=false")
 		}
-		j.Profile.Java.Cold = true // nothing is timed
+		j.Profile.Java.Cold = true // the experiments measure no performance, so they need no warm-up
 		jobs = append(jobs, j)
 	}
 	return jobs, nil
 }
 
-// Features starts the target, makes the experiments of package features and stops it. Logs go to dir, and progress to
-// Options.Notice. The result is nil unless all experiments were made.
+// Features starts the target, runs the experiments of package features, and stops the target. Logs go to dir, and
+// progress to Options.Notice. The result is nil unless all experiments were run.
 func (j *Job) Features(ctx context.Context, dir string) (result *results.FeatureTarget, err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, UsageError(err)
@@ -66,7 +66,7 @@ func (j *Job) Features(ctx context.Context, dir string) (result *results.Feature
 			return explainAuthError(err, r.Profile)
 		})
 	})
-	_ = r.owner.Close() // its directory is gone
+	_ = r.owner.Close() // the locked directory is already removed
 	if isSetupProblem(err) {
 		err = UsageError(err)
 	}
@@ -106,7 +106,8 @@ func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*re
 	if r.Profile.Kind != profiles.External {
 		target.Kill = faultInjector{Cluster: cluster}.killAll
 	}
-	if slices.Contains(driversOf(r.Profile), clientgo.Name) && r.Profile.Access.CA+r.Profile.Access.Cert == "" { // client-go knows no certificates
+	// The driver client-go supports neither a CA file nor a client certificate.
+	if slices.Contains(driversOf(r.Profile), clientgo.Name) && r.Profile.Access.CA+r.Profile.Access.Cert == "" {
 		if target.Tracer, err = clientgo.Spec.New(r.driverOptions(cluster.NameServers(), r.log)); err != nil {
 			return nil, err
 		}
@@ -119,7 +120,8 @@ func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*re
 	return result, err
 }
 
-// brokerCapabilities returns what a broker of an external RocketMQ lacks, by the version and settings that it reports.
+// brokerCapabilities returns the features that a broker lacks, according to the settings that it reports and, for an
+// external broker, its version.
 func (r *run) brokerCapabilities(n results.Node) driver.Capabilities {
 	switches := map[workloads.Feature]string{workloads.SQLFilters: "enablePropertyFilter", workloads.Timers: "timerWheelEnable"}
 	return driver.Capabilities{Unsupported: func(f workloads.Feature) i18n.Message {
@@ -132,7 +134,7 @@ func (r *run) brokerCapabilities(n results.Node) driver.Capabilities {
 	}}
 }
 
-// killAll is features.Target.Kill. The nodes restart together, because they may wait for each other.
+// killAll implements features.Target.Kill. The nodes restart together, because they may wait for each other.
 func (c faultInjector) killAll(ctx context.Context, nodes ...string) (restart func() error, err error) {
 	var effects []*profiles.Effect
 	for _, node := range nodes {

@@ -25,20 +25,20 @@ import (
 
 // The environment of a generator process.
 const (
-	TokenEnv = "RMQBENCH_TOKEN"       // the secret that it shares with its coordinator
-	IndexEnv = "JOB_COMPLETION_INDEX" // its index, from 0; Kubernetes sets it in the pods of an Indexed Job
+	TokenEnv = "RMQBENCH_TOKEN"       // the secret that the generator shares with its coordinator
+	IndexEnv = "JOB_COMPLETION_INDEX" // the generator's index, from 0; Kubernetes sets it in the pods of an Indexed Job
 )
 
 // MaxGenerators is the largest size of a Fleet.
 const MaxGenerators = 1000
 
-// AnyIndex is the index of a generator that lets the coordinator choose one.
+// AnyIndex is the index of a generator that lets the coordinator assign its index.
 const AnyIndex = -1
 
-// Fleet is a set of generator processes that share the load of runs, one run at a time. The process that holds it is
+// Fleet is a set of generator processes that share the load of runs, one run at a time. The process that holds the Fleet is
 // their coordinator. Jobs can be prepared for a new Fleet, and run once StartLocal or Await has succeeded.
 //
-// A generator lives as long as its connection, so none outlives the coordinator. One that is lost is not replaced.
+// A generator exits when its connection ends, so no generator outlives the coordinator. A lost generator is not replaced.
 type Fleet struct {
 	// Elsewhere says that the generators run on other machines, which cannot reach a cluster that a run starts.
 	Elsewhere bool
@@ -47,7 +47,7 @@ type Fleet struct {
 
 	generators []load.Generator // by index
 	children   []child
-	lost       error // for the fleet that stands for that of a Remote: why a process there is gone
+	lost       error // only in the placeholder fleet of a Remote: why a remote process was lost
 }
 
 // child is a generator process of StartLocal.
@@ -74,8 +74,9 @@ func (f *Fleet) checkPlan(plan *workloads.Plan) error {
 	return nil
 }
 
-// StartLocal starts the generators as child processes, and waits until they have connected. command must call
-// ServeGenerator with the address that is appended to it, TokenEnv and IndexEnv. Close the fleet also after an error.
+// StartLocal starts the generators as child processes, and waits until they have connected. The coordinator's address is
+// appended to command, and the program must call ServeGenerator with this address and the values of TokenEnv and IndexEnv.
+// The caller must close the fleet even after an error.
 func (f *Fleet) StartLocal(ctx context.Context, command []string) error {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -88,8 +89,8 @@ func (f *Fleet) StartLocal(ctx context.Context, command []string) error {
 	for i := range f.generators {
 		cmd := exec.Command(command[0], slices.Concat(command[1:], []string{listener.Addr().String()})...)
 		cmd.Env = append(os.Environ(), TokenEnv+"="+token, IndexEnv+"="+strconv.Itoa(i))
-		cmd.Stderr = os.Stderr                                // for a crash; its log goes to that of the run
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the coordinator, which stops the load in order
+		cmd.Stderr = os.Stderr                                // shows a crash; the generator's log goes to the run's log
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // only the coordinator gets Ctrl-C, and stops the load cleanly
 		if err := cmd.Start(); err != nil {
 			return i18n.Errorf("starting generator %d: %w", i, err)
 		}
@@ -113,8 +114,9 @@ type hello struct {
 
 const helloMethod rpc.Method[hello, rpc.None] = "hello"
 
-// Await accepts connections until all generators have connected, and then closes the listener. It ignores peers that
-// do not have the token, and fails for a generator that is another build of rmqbench, or with the cause of ctx.
+// Await accepts connections until all generators have connected, and then closes the listener. It ignores peers that do not
+// have the token. It returns an error if a generator is a different build of rmqbench, and the cause of ctx if ctx ends
+// first.
 func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) error {
 	defer listener.Close()
 	config, err := fleetTLS(token)
@@ -161,8 +163,8 @@ func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) 
 	return nil
 }
 
-// freeIndex returns the first index that has no generator, or -1. A generator on another machine that has left frees its index,
-// because the user can start it again.
+// freeIndex returns the first index that has no generator, or -1. When a generator on another machine disconnects, its index
+// becomes free, because the user can start the generator again.
 func (f *Fleet) freeIndex() int {
 	return slices.IndexFunc(f.generators, func(g load.Generator) bool {
 		return g.Conn == nil || f.Elsewhere && g.Conn.Context().Err() != nil
@@ -170,7 +172,7 @@ func (f *Fleet) freeIndex() int {
 }
 
 func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
-	if h.Index == AnyIndex { // Await has found a free one
+	if h.Index == AnyIndex { // Await calls admit only while an index is free
 		h.Index = f.freeIndex()
 		f.generators[h.Index] = load.Generator{}
 	}
@@ -188,8 +190,8 @@ func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
 	return nil
 }
 
-// fleetTLS returns the TLS configuration of both ends of a connection. They derive the same key from the token and
-// trust no other, so the token is never sent, and the target's credentials are sent encrypted.
+// fleetTLS returns the TLS configuration for both ends of a connection. Both ends derive the same key from the token and
+// trust no other key, so the token is never sent, and the target's credentials are sent encrypted.
 func fleetTLS(token string) (*tls.Config, error) {
 	if token == "" {
 		return nil, usagef("%s is not set: give it the same value as for the coordinator", TokenEnv)
@@ -226,7 +228,7 @@ func (f *Fleet) Err() error {
 	return f.lost
 }
 
-// describe returns the generators as far as they are known before a run. f may be nil.
+// describe returns what is known about the generators before a run. f may be nil.
 func (f *Fleet) describe() (all []results.GeneratorShare) {
 	if f != nil {
 		for i, g := range f.generators {
@@ -236,7 +238,7 @@ func (f *Fleet) describe() (all []results.GeneratorShare) {
 	return all
 }
 
-// Close ends the generators, and waits for those that are child processes.
+// Close disconnects all generators, and kills and waits for the generators that are child processes.
 func (f *Fleet) Close() {
 	for _, g := range f.generators {
 		if g.Conn != nil {
@@ -244,7 +246,7 @@ func (f *Fleet) Close() {
 		}
 	}
 	for _, c := range f.children {
-		_ = c.process.Kill() // it has nothing to save, and may have exited already
+		_ = c.process.Kill() // a generator has nothing to save, and may have exited already
 		<-c.exited
 	}
 }

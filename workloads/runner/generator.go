@@ -29,8 +29,8 @@ type GeneratorOptions struct {
 	RunBegins   func()        // is called for each run; may be nil
 }
 
-// ServeGenerator connects to the coordinator of a Fleet, and generates its share of one run after the other. It
-// returns nil when the coordinator has ended or is gone, after it has stopped the load.
+// ServeGenerator connects to the coordinator of a Fleet, and generates this process's share of the load for each run in
+// turn. When the connection to the coordinator ends or ctx is canceled, ServeGenerator stops the load and returns nil.
 func ServeGenerator(ctx context.Context, o GeneratorOptions) error {
 	config, err := fleetTLS(o.Token)
 	if err != nil {
@@ -71,7 +71,7 @@ type generator struct {
 
 func (g *generator) handleCalls(conn *rpc.Conn) {
 	beginMethod.Handle(conn, func(_ context.Context, a assignment) (_ rpc.None, err error) {
-		g.endRun() // the coordinator may have stopped waiting for that
+		g.endRun() // the coordinator may have stopped waiting for the previous run to end
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if g.stop, err = a.serve(conn); err == nil && g.runBegins != nil {
@@ -94,7 +94,8 @@ func (g *generator) endRun() {
 	}
 }
 
-// dialCoordinator retries all errors but a wrong token, because the name of a pod resolves only once the pod has started.
+// dialCoordinator retries after every error except a wrong token, because the name of a pod resolves only once the pod
+// has started.
 func dialCoordinator(ctx context.Context, o GeneratorOptions, config *tls.Config) (net.Conn, error) {
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: rpc.IdleTimeout}, Config: config}
 	for deadline := time.Now().Add(o.Wait); ; time.Sleep(time.Second / 2) {
@@ -122,7 +123,7 @@ func (a *assignment) serve(conn *rpc.Conn) (stop func(), err error) {
 		}
 	}()
 	var dir string
-	if len(a.Job.TLSFiles) > 0 { // the only files of a job
+	if len(a.Job.TLSFiles) > 0 { // TLS files are the only files that a job needs on disk
 		if dir, err = os.MkdirTemp("", "rmqbench-generator-"); err != nil {
 			return nil, err
 		}
@@ -152,22 +153,22 @@ func (a *assignment) serve(conn *rpc.Conn) (stop func(), err error) {
 	return release, nil
 }
 
-// forwardLog returns a logger whose lines go to the log of the coordinator's run, and a function that returns when
-// those so far have been sent.
+// forwardLog returns a logger whose lines go to the log of the coordinator's run. flush ends the forwarding, and returns
+// when the lines logged so far have been sent.
 func forwardLog(conn *rpc.Conn, index int) (log *slog.Logger, flush func()) {
 	queue, done := &lineQueue{lines: make(chan string, 1000)}, make(chan struct{})
 	log = slog.New(slog.NewTextHandler(queue, nil)).With("generator", index)
 	go func() {
 		defer close(done)
 		for line := <-queue.lines; line != ""; line = <-queue.lines {
-			_, _ = logMethod.Call(conn.Context(), conn, line) // fails only if there is no log left to tell
+			_, _ = logMethod.Call(conn.Context(), conn, line) // fails only if the run's log is gone
 			if len(queue.lines) == 0 && queue.dropped.Load() > 0 {
 				log.Warn("lines of the log were dropped", "count", queue.dropped.Swap(0))
 			}
 		}
 	}()
 	return log, func() {
-		queue.lines <- "" // not closed, because a client library may log after it was closed
+		queue.lines <- "" // the channel stays open, because a client library may still log after its Close
 		<-done
 	}
 }

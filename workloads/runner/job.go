@@ -39,7 +39,7 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// ErrUsage is wrapped by errors that the input causes, so that trying again cannot succeed.
+// ErrUsage is wrapped by errors that invalid input causes. Retrying with the same input cannot succeed.
 var ErrUsage = target.ErrUsage
 
 // UsageError returns an error with the text of err that wraps both err and ErrUsage, or nil if err is nil.
@@ -53,7 +53,7 @@ type Options struct {
 	Profile     string   // file, or name of a built-in profile; default profiles.DefaultName
 	Driver      string   // one of Drivers; default AutoDriver, for which Prepare may connect to an endpoint
 	DryRun      bool     // the job will not be run, so Prepare does not connect to the target
-	Out         string   // directory of the run; default a new one below results.DefaultRoot
+	Out         string   // directory of the run; by default a new directory below results.DefaultRoot
 	Data        string   // parent of the nodes' temporary data directory; default os.TempDir
 	Set         []string // path=value overrides of the workload, the profile and broker settings
 	Credentials Credentials
@@ -63,17 +63,17 @@ type Options struct {
 
 	// Fleet, if set, generates the load in place of this process.
 	Fleet *Fleet
-	// Remote, if set, makes the runs with a Fleet of its own. The target must be external.
+	// Remote, if set, executes the runs in another process, which has its own Fleet. The target must be external.
 	Remote *Remote
 
 	AllowPodFaults bool   // faults may delete the pods that the profile selects
-	KubeContext    string // the kubeconfig's context for those pods; default the current one
-	KubeNamespace  string // their namespace, unless the profile has one; default that of the context
+	KubeContext    string // the kubeconfig context for these pods; by default the current context
+	KubeNamespace  string // the pods' namespace, unless the profile sets it; by default the context's
 
 	// History is shared by jobs that run one after the other on the same existing groups; default: the job's own.
 	History *History
 	// Confirm is called before a run sends to existing topics of an external target, with a text that says who else will
-	// get the messages. It returns nil if the user consents. Without it, such a run is refused.
+	// get the messages. Confirm returns nil if the user consents. If Confirm is nil, such a run is refused.
 	Confirm func(ctx context.Context, consequences i18n.Message) error
 
 	// NodeCommand starts a Go node: the path of refbroker, or that of rmqbench and "node".
@@ -83,19 +83,19 @@ type Options struct {
 	NodeSchema target.Schema
 	// Download allows Prepare to download the Java jars that settings are validated against.
 	Download bool
-	// Notice is called when such a download begins, and with the warnings of PrepareCluster. It may be nil.
+	// Notice is called when a download of Java jars begins, and with the warnings of PrepareCluster. It may be nil.
 	Notice func(i18n.Message)
 
 	// EndLoad, if set, ends the load of a drill when it is canceled. The run then drains, and is complete.
 	EndLoad context.Context
 	// Abort, if set, stops the target at once when it is canceled. To end a run cleanly, cancel the run's own context.
 	Abort context.Context
-	// BeforeExit registers a cleanup that must finish even if the process exits right after Abort: it
-	// undoes the faults of an external target. It may be nil.
+	// BeforeExit registers a cleanup that must finish even if the process exits right after Abort: the cleanup undoes
+	// the faults of an external target. BeforeExit may be nil.
 	BeforeExit func(cleanup func())
 	// Inspect is called with the state of the brokers right before and after the load. It may be nil.
 	Inspect func(BrokerState)
-	// Created is called with the directory of each run, once that holds its first run.json. It may be nil.
+	// Created is called with the directory of each run, once the directory holds its first run.json. It may be nil.
 	Created func(dir string)
 }
 
@@ -119,11 +119,11 @@ type Job struct {
 	access      wire.Access // for the load
 	adminAccess wire.Access // for all other requests
 
-	guessedDriver bool // the Remote resolves AutoDriver again, because only it can connect to the target
+	guessedDriver bool // the Remote must resolve AutoDriver again, because only the Remote can reach the target
 }
 
-// Prepare loads the workload and the profile, and checks that they and the driver fit together.
-// Errors in the input wrap ErrUsage; those in the workload file also wrap *workloads.Errors.
+// Prepare loads the workload and the profile, and checks that the workload, the profile and the driver are compatible.
+// Errors in the input wrap ErrUsage; errors in the workload file also wrap *workloads.Errors.
 func Prepare(o Options) (*Job, error) {
 	o.Profile, o.Driver = cmp.Or(o.Profile, profiles.DefaultName), cmp.Or(o.Driver, AutoDriver)
 	o.Abort, o.History = cmp.Or(o.Abort, context.Background()), cmp.Or(o.History, new(History))
@@ -161,7 +161,7 @@ func Prepare(o Options) (*Job, error) {
 	if j.Profile.Access.Cert != "" && j.driverSpec().SkipsTLSVerification {
 		return nil, usagef("tlsCert: the driver %s cannot present a certificate; use --driver wire", j.Options.Driver)
 	}
-	// Missing jars are no error yet: starting the nodes downloads them, or fails.
+	// Missing jars are not an error yet. Starting the nodes downloads the jars, or fails.
 	ofFiles, err := o.checkSettings(j.Profile, plan, sets)
 	if j.Unchecked = err; j.Unchecked != nil && !errors.Is(j.Unchecked, javadist.ErrNoJava) {
 		return nil, j.Unchecked
@@ -186,7 +186,8 @@ func Prepare(o Options) (*Job, error) {
 	return j, nil
 }
 
-// newOperator fails if the job's faults delete pods, and the user has not allowed that or lacks the rights.
+// newOperator returns the operator that carries out the faults of an external target. It fails if the job's faults
+// delete pods, and the user has not allowed pod faults or lacks the permissions.
 func (j *Job) newOperator() (*profiles.LocalOperator, error) {
 	o, operator := &j.Options, &profiles.LocalOperator{Profile: j.Profile}
 	switch {
@@ -201,7 +202,7 @@ func (j *Job) newOperator() (*profiles.LocalOperator, error) {
 
 func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {
 	p, err := profiles.Load(o.Profile)
-	if err != nil { // reported after the errors of the workload
+	if err != nil { // the profile's error is reported later, after the errors of the workload
 		p = new(profiles.Profile)
 	}
 	sets, err := parseOverrides(o.Set, p.Kind == profiles.External)
@@ -212,15 +213,15 @@ func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {
 	if err != nil {
 		return nil, sets, UsageError(err)
 	}
-	if p.IsPeer() { // the workload's settings are RocketMQ's
+	if p.IsPeer() { // the workload's broker settings apply only to RocketMQ
 		sets.unused, plan.Broker = requiredOfExternal(plan), nil
 	}
 	return plan, sets, nil
 }
 
-// Validate checks a workload like Prepare, but needs no name server address and no credentials. It
-// checks support by the profile and the driver only if they are named. Without a profile, broker
-// settings are checked against the default one.
+// Validate checks a workload like Prepare, but needs no name server address and no credentials. It checks compatibility
+// with a profile or a driver only if o names it. Without a profile, broker settings are checked against the default
+// profile.
 func Validate(o Options) (plan *workloads.Plan, warnings []i18n.Message, err error) {
 	plan, sets, err := o.loadPlan()
 	if err == nil && o.Driver != "" {
@@ -295,7 +296,7 @@ func (j *Job) WithOut(dir string) *Job {
 	return &moved
 }
 
-// Describe returns the part of the run's record that is known before it begins. It has no secrets.
+// Describe returns the part of the run's record that is known before the run begins. The record contains no secrets.
 func (j *Job) Describe() *results.Run {
 	set := RedactSets(j.Options.Set)
 	if j.Profile.Kind == profiles.External { // a series that ended on full disks may be resumed with another limit
@@ -316,8 +317,8 @@ func (j *Job) Describe() *results.Run {
 // WarmsUp reports whether the target gets warm-up load before the run. Only Java nodes do.
 func (j *Job) WarmsUp() bool { return j.Profile.HasJavaNodes() && !j.Profile.Java.Cold }
 
-// Overhead estimates generously how long the target takes to start, warm up and stop. On two cores,
-// one Java broker warmed up in about a minute, and four in up to five minutes.
+// Overhead estimates generously how long the target takes to start, warm up and stop. On two cores, one Java broker
+// warmed up in about a minute, and four brokers in up to five minutes.
 func (j *Job) Overhead() time.Duration {
 	if !j.Profile.HasJavaNodes() {
 		return 5 * time.Second
@@ -350,7 +351,7 @@ func Tool() results.Tool {
 	return t
 }
 
-// identifyTool is Tool with the hash of the binary, if no commit says what it was built from.
+// identifyTool returns Tool, and adds the hash of the binary if no commit identifies its sources.
 func identifyTool() results.Tool {
 	tool := Tool()
 	if tool.Commit == "" || tool.Modified {

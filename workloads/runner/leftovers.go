@@ -15,22 +15,24 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// A run that is killed cannot delete its topics and groups, and its machine may be gone too. So the cluster alone has
-// to tell what is left over: every name has the ID of its run, and a run holds a lease from before it creates anything
-// until after it has deleted everything. A name whose run holds no lease is a leftover.
+// A run that is killed cannot delete its topics and groups, and its machine may be gone too. Leftovers must therefore
+// be recognizable from the cluster alone. Every name contains the ID of its run, and a run holds a lease from before
+// it creates anything until after it has deleted everything. A name whose run holds no lease is a leftover.
 
 // Leftover is what one dead run has left on a cluster.
 type Leftover struct {
-	Run            string // its start in UTC and a random suffix, such as 20260102T150405-0a1b2c
+	Run            string // the run's start time in UTC and a random suffix, such as 20260102T150405-0a1b2c
 	Topics, Groups []string
 }
 
-// leaseName is a name like those of the run's groups, so a dead run's lease is a leftover too.
+// leaseName returns the name of a run's lease. The name has the same form as the names of the run's groups, so the
+// lease of a dead run is found as a leftover too.
 func (j *Job) leaseName(runID string) string {
 	return load.OwnName(j.Profile.Namespace, "_lease", runID)
 }
 
-// ownNames returns a pattern for the names that runs create in a namespace. One of its two groups is the run's ID.
+// ownNames returns a pattern for the names that runs create in a namespace. One of the pattern's two capture groups
+// matches the run's ID.
 func ownNames(namespace string) *regexp.Regexp {
 	const (
 		id         = `(\d{8}T\d{6}-[0-9a-f]{6})`  // see targetRunID
@@ -38,7 +40,7 @@ func ownNames(namespace string) *regexp.Regexp {
 		ofFeatures = id + `-\d+(?:-[a-z]+)?`      // see features.Target.Prefix
 	)
 	prefix := regexp.QuoteMeta(load.InNamespace(namespace, "rmqbench-"))
-	// Brokers name a group's retry and dead letter topics after it. For POP they append the topic.
+	// Brokers name the retry and dead-letter topics after their group. For POP, brokers also append the topic's name.
 	return regexp.MustCompile(`^(?:%RETRY%|%DLQ%)?` + prefix + `(?:` + ofWorkload + `|` + ofFeatures + `)(?:[_+]` + prefix + `.+)?$`)
 }
 
@@ -97,7 +99,8 @@ func (r *run) claimNames(ctx context.Context, admin driver.Admin) (release func(
 	}
 	var names []string
 	for _, l := range dead {
-		// A group alone is no sign of a killed run: Java's broker creates it again when the last held pull expires.
+		// A leftover group alone does not indicate a killed run: Java's broker creates a deleted group again when the
+		// last suspended pull expires.
 		if len(l.Topics) > 0 && l.Run != r.targetRunID() {
 			names = slices.Concat(names, l.Topics, l.Groups)
 		}
@@ -116,8 +119,9 @@ func (r *run) claimNames(ctx context.Context, admin driver.Admin) (release func(
 }
 
 // Cleanup deletes the topics and groups that dead runs have left on the external RocketMQ cluster that o.Profile and
-// o.Set describe. It leaves those of live runs alone, on whichever machine they run. With o.DryRun it deletes nothing.
-// It returns the leftovers that it has dealt with, also after an error. Errors in the input wrap ErrUsage.
+// o.Set describe. The topics and groups of live runs are kept, on whichever machine these runs execute. With o.DryRun
+// it deletes nothing. It returns the leftovers that it has deleted (or would delete), even with an error. Errors in
+// the input wrap ErrUsage.
 func Cleanup(ctx context.Context, o Options) (done []Leftover, err error) {
 	j, admin, err := connectAdmin(o, errNothingToClean)
 	if err != nil {

@@ -19,7 +19,7 @@ func warnIgnored(p *profiles.Profile) []i18n.Message {
 	return []i18n.Message{i18n.Coded("profile.ignoredKeys", "these keys of %s have no effect: %s", p.File, strings.Join(p.Ignored, ", "))}
 }
 
-// recordProducerDefaults adds what a driver file says about producers to the recorded settings.
+// recordProducerDefaults adds the producer defaults of a driver file to the recorded settings.
 func recordProducerDefaults(all map[string]string, p *profiles.Profile) {
 	d := p.Producers
 	for key, v := range map[string]int{
@@ -40,7 +40,7 @@ func (r *run) placedPlan(ctx context.Context, cluster profiles.Cluster) (*worklo
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	roles, err := cluster.Roles(ctx)
-	if err != nil && len(roles.Groups) == 0 { // with groups, the error is about controllers, which do not matter here
+	if err != nil && len(roles.Groups) == 0 { // if groups were found, the error is about controllers, which do not matter here
 		return nil, i18n.Errorf("counting the masters: %w", explainAuthError(err, r.Profile))
 	}
 	return r.Plan.OnBrokers(len(roles.Groups)), nil

@@ -34,9 +34,9 @@ func withLedger(rec *results.Record, err error) (*results.Record, error) {
 // maxFindDepth is how many directory levels Find descends: workload, variant and run.
 const maxFindDepth = 3
 
-// Find returns the directories of the runs in and below dir. Only if there are none does it return archives and
-// links to runs, which are usually copies. superseded counts the incomplete runs that a resumed series has
-// replaced.
+// Find returns the directories of the runs in and below dir. If there are no such directories, it returns the
+// archives and the links to runs, which are usually copies. superseded counts the incomplete runs that a
+// resumed series has replaced.
 func Find(dir string) (runs []string, superseded int) {
 	var f finder
 	f.walk(dir, maxFindDepth)
@@ -51,8 +51,8 @@ type finder struct {
 	superseded   int
 }
 
-// holdsRun reports whether dir holds a run, even one that has lost its run.json: skipping that could change a
-// verdict.
+// holdsRun reports whether dir holds a run. A run that has lost its run.json counts too, because skipping it
+// could change a verdict.
 func holdsRun(dir string) bool {
 	return isFile(filepath.Join(dir, results.RunFile)) || isFile(filepath.Join(dir, results.TimelineFile))
 }

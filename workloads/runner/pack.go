@@ -12,11 +12,12 @@ import (
 	"rmqbench/workloads"
 )
 
-// packedJob is a Job with the contents of its files, for another process. It includes the target's credentials.
-// The plan travels compiled, so that nothing depends on the other side's files or environment.
+// packedJob is a Job with the contents of its files, for sending to another process. It includes the target's
+// credentials. The plan is sent in compiled form, so that nothing depends on the receiver's files or
+// environment.
 type packedJob struct {
 	Plan     *workloads.Plan
-	Notes    []i18n.Message       // this and the next three are what the JSON of a plan leaves out
+	Notes    []i18n.Message       // Notes, Bodies, Records and Traces are missing from the JSON of a plan
 	Bodies   [][]byte             // by producer group
 	Records  [][]workloads.Record // by producer group
 	Traces   [][]time.Duration    // by phase, then by producer group
@@ -29,7 +30,7 @@ type packedJob struct {
 	Warnings []i18n.Message
 }
 
-// pack packs the job with a plan: its own, or one that was derived from it.
+// pack packs the job with plan, which is the job's own plan or is derived from it.
 func (j *Job) pack(plan *workloads.Plan) (p packedJob, err error) {
 	p = packedJob{
 		Plan: plan, Notes: plan.Notes, Profile: *j.Profile, Warnings: j.Warnings,
@@ -59,7 +60,7 @@ func tlsFiles(a *profiles.Access) map[string]*string {
 	return files
 }
 
-// unpack returns the job, which needs dir for its files as long as it runs.
+// unpack returns the job, and writes the job's TLS files to dir, which must exist as long as the job runs.
 func (p *packedJob) unpack(dir string) (j *Job, err error) {
 	p.Plan.Notes = p.Notes
 	for i, body := range p.Bodies {

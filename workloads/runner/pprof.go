@@ -30,7 +30,8 @@ const (
 	pprofRedial  = 100 * time.Millisecond // while a node is down
 )
 
-// A generator profiles itself from recordPprofMethod, which returns the result, until stopPprofMethod or the end of the run.
+// A generator profiles itself from the call of recordPprofMethod until the call of stopPprofMethod or the end of the run.
+// recordPprofMethod then returns the profiles.
 const (
 	recordPprofMethod rpc.Method[rpc.None, pprofData] = "generator.recordPprof"
 	stopPprofMethod   rpc.Method[rpc.None, rpc.None]  = "generator.stopPprof"
@@ -39,8 +40,8 @@ const (
 // pprofData has the profiles of one process.
 type pprofData struct{ CPU, Heap []byte }
 
-// profiler saves the CPU and heap profiles of a run's processes. A profile that cannot be had is a note, never an
-// error, and the load waits for none.
+// profiler saves the CPU and heap profiles of a run's processes. A missing profile causes a note, never an error, and the
+// load never waits for a profile.
 type profiler struct {
 	cluster profiles.Cluster
 	dir     string             // of the profiles
@@ -51,8 +52,8 @@ type profiler struct {
 	recording sync.WaitGroup
 }
 
-// ProfileNodes saves the profiles of a cluster's Go nodes in dir, as `run --pprof` does. They cover the time until stop is
-// called, which returns when they are saved. note is called, concurrently, for those that are missing.
+// ProfileNodes saves the profiles of a cluster's Go nodes in dir, as `run --pprof` does. The profiles cover the time until
+// stop is called, and stop returns when they are saved. note is called, possibly concurrently, for missing profiles.
 func ProfileNodes(ctx context.Context, cluster profiles.Cluster, dir string, note func(i18n.Message)) (stop func()) {
 	p := &profiler{cluster: cluster, dir: dir, note: note}
 	measuring, cancel := context.WithCancel(ctx)
@@ -110,7 +111,7 @@ func profileSelf(ctx context.Context) (pprofData, error) {
 	}
 	<-ctx.Done()
 	pprof.StopCPUProfile()
-	runtime.GC() // a heap profile is as old as the last collection
+	runtime.GC() // a heap profile shows the state at the last garbage collection
 	err := pprof.WriteHeapProfile(&heap)
 	return pprofData{cpu.Bytes(), heap.Bytes()}, err
 }
@@ -118,7 +119,7 @@ func profileSelf(ctx context.Context) (pprofData, error) {
 func (p *profiler) profileGenerator(name string, conn *rpc.Conn) {
 	p.recording.Go(func() {
 		<-p.measuring.Done()
-		_, _ = stopPprofMethod.Call(p.deadline, conn, rpc.None{}) // the other call fails too
+		_, _ = stopPprofMethod.Call(p.deadline, conn, rpc.None{}) // if this call fails, the record call below fails too
 	})
 	data, err := recordPprofMethod.Call(p.deadline, conn, rpc.None{})
 	p.save(name, data, err)
@@ -140,12 +141,13 @@ var (
 	errNodeKilled = i18n.Errorf("its process was killed or has crashed")
 )
 
-// profileNode profiles one process of a node after the other: NAME, NAME.2 and so on.
+// profileNode profiles each successive process of a node that may restart. The profiles are named NAME, NAME.2 and so on.
 func (p *profiler) profileNode(node string) {
 	for process, name := 1, node; ; {
 		var data pprofData
 		var err error
-		// The length is not known in advance. The endpoint ends the profile when the request is half-closed, or the node stops.
+		// The duration of the profile is not known in advance. The endpoint ends the profile when the connection is
+		// half-closed, or when the node stops.
 		data.CPU, err = p.fetch(node, "profile?seconds=1000000000")
 		last := p.measuring.Err() != nil
 		if err == nil && last {
@@ -174,7 +176,7 @@ func (p *profiler) fetch(node, path string) ([]byte, error) {
 	var resp *http.Response
 	var body []byte
 	if _, err = fmt.Fprintf(conn, "GET /debug/pprof/%s HTTP/1.1\r\nHost: localhost\r\n\r\n", path); err == nil {
-		defer context.AfterFunc(p.measuring, func() { _ = conn.CloseWrite() })() // if that fails, so does the read
+		defer context.AfterFunc(p.measuring, func() { _ = conn.CloseWrite() })() // if CloseWrite fails, the read fails too
 		if resp, err = http.ReadResponse(bufio.NewReader(conn), nil); err == nil {
 			defer resp.Body.Close()
 			body, err = io.ReadAll(resp.Body)
@@ -189,7 +191,7 @@ func (p *profiler) fetch(node, path string) ([]byte, error) {
 	return body, nil
 }
 
-// save writes the profiles that a process has delivered. err says why others are missing.
+// save writes the profiles that a process has delivered. err says why any profiles are missing.
 func (p *profiler) save(name string, data pprofData, err error) {
 	for kind, content := range map[string][]byte{"cpu": data.CPU, "heap": data.Heap} {
 		if len(content) > 0 {
@@ -202,7 +204,8 @@ func (p *profiler) save(name string, data pprofData, err error) {
 	}
 }
 
-// describePprof says where the profiles of the run in dir are, and how to open one: a broker's, if there is one.
+// describePprof tells the user where the profiles of the run in dir are, and how to open them. The example command uses a
+// broker's profile if there is any.
 func describePprof(dir string) i18n.Message {
 	dir = filepath.Join(dir, results.PprofDir)
 	names, _ := fs.Glob(os.DirFS(dir), "*.cpu.pprof") // only fails on a bad pattern

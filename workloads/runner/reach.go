@@ -27,8 +27,9 @@ type port struct {
 	err          error
 }
 
-// checkPorts returns an error if an address of an external target leads to another service than the run needs.
-// Addresses that do not respond are tolerated as long as another one of their kind does.
+// checkPorts returns an error if an address of an external target leads to a different service than the run needs. An
+// address with an unknown service is tolerated if another address of the same kind is correct. Addresses that cannot be
+// reached are skipped.
 func (r *run) checkPorts(ctx context.Context) error {
 	var ports []port
 	for _, address := range r.Profile.NameServers {
@@ -46,7 +47,7 @@ func (r *run) checkPorts(ctx context.Context) error {
 	for _, p := range ports {
 		if errors.Is(p.err, wire.ErrClientCertificate) {
 			return UsageError(explainAuthError(p.err, r.Profile))
-		} else if p.err != nil { // attaching the target or the first request reports it
+		} else if p.err != nil { // connecting to the target or the first request reports the error
 			continue
 		}
 		hasOther := slices.ContainsFunc(ports, func(other port) bool { return other.key == p.key && other.found == other.want })
@@ -65,7 +66,7 @@ func (j *Job) proxyService() wire.Service {
 	return wire.ServiceProxy
 }
 
-// adviseOn says what the user has to change about a port, or returns "" if it is right.
+// adviseOn returns what the user has to change about a port, or the zero Message if the port is correct.
 func (j *Job) adviseOn(p *port) (advice i18n.Message) {
 	defaults := i18n.Sprintf("by default a name server listens on port 9876, and a proxy on 8080 (remoting) and 8081 (gRPC)")
 	switch {
@@ -108,7 +109,7 @@ func (r *run) checkRoutes(ctx context.Context) error {
 		for _, t := range r.Plan.Topics {
 			topics = append(topics, r.existingName(t))
 		}
-	} else { // the topics do not exist yet, but every broker has one with its own name
+	} else { // the run's topics do not exist yet, but every broker has a topic named after itself
 		lookup, cancel := context.WithTimeout(ctx, inspectTimeout)
 		defer cancel()
 		for name, replicas := range client.Brokers(lookup, r.Profile.NameServers, r.Profile.Cluster) {
@@ -132,8 +133,8 @@ func (r *run) checkRoutes(ctx context.Context) error {
 	return r.checkAdvertised(ctx, firstRoutes(ctx, r.Profile.Endpoints, topics, advertised))
 }
 
-// checkProxyFeatures returns an error if the remoting port of a proxy lacks a feature of the plan. It also warns of
-// slow commits behind Java's proxy, which it recognizes by the lack of replies.
+// checkProxyFeatures returns an error if the remoting port of a proxy lacks a feature of the plan. It also warns that
+// transactions commit slowly through Java's proxy, which is recognized by its lack of request-reply support.
 func (r *run) checkProxyFeatures(ctx context.Context, endpoints []string) error {
 	if len(endpoints) == 0 || r.proxyService() == wire.ServiceGRPC {
 		return nil
@@ -153,7 +154,7 @@ func (r *run) checkProxyFeatures(ctx context.Context, endpoints []string) error 
 	return UsageError(driver.CheckNeeds(r.Plan.Needs(), remotingProxyCapabilities(i18n.Plain(strings.Join(endpoints, ", ")), lacks)))
 }
 
-// firstRoutes returns what the first server that responds advertises for the topics, by broker name.
+// firstRoutes returns the addresses for the topics, by broker name, from the first server that advertises any.
 func firstRoutes(ctx context.Context, servers, topics []string,
 	advertised func(ctx context.Context, server, topic string) (map[string]string, error),
 ) map[string]string {
@@ -261,7 +262,8 @@ func checkProxies(plan *workloads.Plan, p *profiles.Profile, driverName string) 
 // handshakeTimeout is how long each address of an external peer may take to accept a client.
 const handshakeTimeout = 10 * time.Second
 
-// checkHandshake explains why an external peer does not accept a client. At a wrong port, the clients' own errors are cryptic.
+// checkHandshake returns an error that explains why an external peer (a system other than RocketMQ) does not accept a
+// client. The client libraries' own errors are cryptic when the port is wrong.
 func (r *run) checkHandshake(ctx context.Context, cluster profiles.Cluster) error {
 	d, options := r.driverSpec(), r.driverOptions(r.entryPoints(cluster), r.log)
 	admin, err := d.NewAdmin(options)

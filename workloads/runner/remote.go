@@ -17,18 +17,18 @@ import (
 	"rmqbench/workloads/internal/rpc"
 )
 
-// Remote is a coordinator in another process, which can reach a target that this one cannot; see ServeCoordinator.
-// It makes one run at a time. The run's directory, observer and callbacks stay in this process, and so do the
-// commands that inject faults.
+// Remote is a coordinator in another process, which can reach a target that this process cannot reach; see
+// ServeCoordinator. A Remote executes one run at a time. The run's directory, observer and callbacks stay in this
+// process, and so do the commands that inject faults.
 //
 // Prepare all jobs first, start the coordinator with Secrets in its environment, and then call Attach and Await.
 type Remote struct {
-	// Explain returns why the generator with an index is gone or, for -1, the coordinator. It returns nil if it does
-	// not know. It may be nil.
+	// Explain returns the reason why the generator with the given index was lost, or nil if the reason is unknown.
+	// The index -1 means the coordinator. Explain may be nil.
 	Explain func(ctx context.Context, generator int) error
 
 	image   string
-	fleet   *Fleet // never connected: it has the size of the coordinator's, for checking and describing jobs
+	fleet   *Fleet // a placeholder of the size of the coordinator's fleet, to check and describe jobs; never connected
 	secrets []string
 	conn    *rpc.Conn
 }
@@ -56,7 +56,8 @@ func (c *Remote) addSecrets(p *profiles.Profile) {
 	}
 }
 
-// secretKeys returns the secret keys that p has. In a job that is sent, each is replaced by the name of its variable.
+// secretKeys returns pointers to the secret keys that are set in p. In a job that is sent to the coordinator, each
+// key is replaced by the name of its environment variable.
 func secretKeys(p *profiles.Profile) []*string {
 	return slices.DeleteFunc([]*string{&p.Access.SecretKey, &p.AdminAccess.SecretKey}, func(key *string) bool { return *key == "" })
 }
@@ -72,8 +73,8 @@ func (c *Remote) Secrets() map[string]string {
 	return all
 }
 
-// Attach connects through the coordinator's standard input and output, and checks that it is the same build of
-// rmqbench. Close closes the stream, and must be called also after an error.
+// Attach connects through the coordinator's standard input and output, and checks that the coordinator is the same
+// build of rmqbench. Close closes the stream, and must be called even after an error.
 func (c *Remote) Attach(ctx context.Context, stream io.ReadWriteCloser) error {
 	c.conn = rpc.New(stream)
 	other, err := versionMethod.Call(ctx, c.conn, rpc.None{})
@@ -90,7 +91,7 @@ func (c *Remote) Attach(ctx context.Context, stream io.ReadWriteCloser) error {
 	return nil
 }
 
-// Await returns when all generators have connected to the coordinator, or with the cause of ctx.
+// Await returns when all generators have connected to the coordinator. If ctx ends first, Await returns its cause.
 func (c *Remote) Await(ctx context.Context) error {
 	end, err := awaitMethod.Call(ctx, c.conn, rpc.None{})
 	if err != nil {
@@ -106,7 +107,7 @@ func (c *Remote) Close() {
 	}
 }
 
-// explain returns why a process is gone, or err if that is not known.
+// explain returns the reason why a process was lost, or err if the reason is unknown.
 func (c *Remote) explain(ctx context.Context, generator int, err error) error {
 	if c.Explain == nil {
 		return err
@@ -114,7 +115,8 @@ func (c *Remote) explain(ctx context.Context, generator int, err error) error {
 	return cmp.Or(c.Explain(ctx, generator), err)
 }
 
-// explainBroken explains the error of a call if the connection has ended by itself.
+// explainBroken explains the error of a call if the connection was lost while ctx was still active. It returns other
+// errors unchanged.
 func (c *Remote) explainBroken(ctx context.Context, err error) error {
 	if !errors.Is(err, rpc.ErrClosed) || ctx.Err() != nil {
 		return err
@@ -122,15 +124,15 @@ func (c *Remote) explainBroken(ctx context.Context, err error) error {
 	return c.explain(ctx, theCoordinator, i18n.CodedErrorf("coordinator.lost", "the connection to the coordinator was lost: %w", err))
 }
 
-// measureRemotely takes the place of measure. If the connection ends first, r.result is the last run.json that was
-// mirrored, and Open recovers the rest as for a run that was killed.
+// measureRemotely replaces measure for a job with a Remote. If the connection ends before the run does, r.result is
+// the last run.json that was mirrored, and Open recovers the rest as it does for a killed run.
 func (r *run) measureRemotely(ctx context.Context) (err error) {
 	remote, abort, operator := r.Options.Remote, r.Options.Abort, r.operator.(*profiles.LocalOperator) // see Prepare
 	serveOperator(remote.conn, operator)
 	confirmMethod.Handle(remote.conn, func(_ context.Context, consequences i18n.Message) (rpc.None, error) {
 		return rpc.None{}, r.Options.confirm(ctx, consequences)
 	})
-	restore := sync.OnceValue(operator.Restore) // the coordinator undoes its faults only while it is connected
+	restore := sync.OnceValue(operator.Restore) // the coordinator can undo its faults only while it is connected
 	defer func() { err = errors.Join(err, restore()) }()
 	if r.Options.BeforeExit != nil {
 		r.Options.BeforeExit(func() { _ = restore() })
@@ -154,9 +156,9 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 		return errors.Join(err, unread)
 	}
 	if r.result, mirrored.Image = &mirrored, remote.image; mirrored.Finished.IsZero() {
-		mirrored.Verdict = results.Verdict{} // err is the reason, not that the run is unfinished
+		mirrored.Verdict = results.Verdict{} // drop the reason "unfinished"; err is the real reason
 		if timeline, err := os.Stat(filepath.Join(r.dir, results.TimelineFile)); err != nil || timeline.Size() == 0 {
-			mirrored.Phases = nil // they are only planned
+			mirrored.Phases = nil // these phases were planned, but never measured
 		}
 	}
 	switch v := &mirrored.Verdict; {
@@ -189,10 +191,10 @@ func (r *run) followRemote(ctx context.Context) (outcome, error) {
 		return outcome{}, err
 	}
 	defer context.AfterFunc(ctx, func() {
-		_, _ = stopMethod.Call(abort, remote.conn, i18n.MessageOf(context.Cause(ctx))) // the poll fails too
+		_, _ = stopMethod.Call(abort, remote.conn, i18n.MessageOf(context.Cause(ctx))) // if this call fails, the poll fails too
 	})()
 	defer context.AfterFunc(cmp.Or(r.Options.EndLoad, context.Background()), func() {
-		_, _ = endLoadMethod.Call(abort, remote.conn, rpc.None{}) // likewise
+		_, _ = endLoadMethod.Call(abort, remote.conn, rpc.None{}) // if this call fails, the poll fails too
 	})()
 	for {
 		u, err := pollMethod.Call(abort, remote.conn, rpc.None{})

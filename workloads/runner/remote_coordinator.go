@@ -20,7 +20,8 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// The calls of a Remote. After starting a run it polls until it gets the event End.
+// These are the methods that a Remote calls on its coordinator. After starting a run, the Remote polls until it gets an
+// End event.
 const (
 	versionMethod rpc.Method[rpc.None, results.Tool] = "remote.version" // must stay the same in all versions
 	awaitMethod   rpc.Method[rpc.None, outcome]      = "remote.await"
@@ -30,7 +31,7 @@ const (
 	pollMethod    rpc.Method[rpc.None, update]       = "remote.poll"
 )
 
-// confirmMethod is the call of a coordinator to its Remote, which has the user's terminal; see Options.Confirm.
+// confirmMethod is called by a coordinator on its Remote, which has the user's terminal; see Options.Confirm.
 const confirmMethod rpc.Method[i18n.Message, rpc.None] = "remote.confirm"
 
 type startRequest struct {
@@ -55,11 +56,11 @@ type event struct {
 	End          *outcome
 }
 
-// outcome is an error with its class, which rpc does not carry.
+// outcome carries an error together with its class, because package rpc does not preserve the class.
 type outcome struct {
 	Error i18n.Message
 	Usage bool
-	Lost  *int // the index of a generator that is gone, or theCoordinator if that was told to exit
+	Lost  *int // the index of a lost generator, or theCoordinator if the coordinator was told to exit
 }
 
 func outcomeOf(err error) outcome {
@@ -89,7 +90,7 @@ func packSnapshot(s results.Snapshot) *packedSnapshot {
 	p := &packedSnapshot{s, map[string][]byte{}}
 	for op := range s.Point.Ops {
 		if h := s.Latencies[op]; h != nil {
-			p.Latencies[op], _ = h.Encode(hdrhistogram.V2CompressedEncodingCookieBase) // it writes to memory
+			p.Latencies[op], _ = h.Encode(hdrhistogram.V2CompressedEncodingCookieBase) // encoding to memory cannot fail
 		}
 	}
 	return p
@@ -98,7 +99,7 @@ func packSnapshot(s results.Snapshot) *packedSnapshot {
 func (p *packedSnapshot) unpack() results.Snapshot {
 	p.Snapshot.Latencies = results.Histograms{}
 	for op, encoded := range p.Latencies {
-		p.Snapshot.Latencies[op], _ = hdrhistogram.Decode(encoded) // the same build has encoded it
+		p.Snapshot.Latencies[op], _ = hdrhistogram.Decode(encoded) // cannot fail: the same build encoded the data
 	}
 	return p.Snapshot
 }
@@ -106,9 +107,9 @@ func (p *packedSnapshot) unpack() results.Snapshot {
 // attachTimeout is how long a coordinator waits for its Remote, whose process may have been killed meanwhile.
 const attachTimeout = 2 * time.Minute
 
-// ServeCoordinator makes the runs that a Remote requests through stream, with n generators that connect to
-// listener and know the token. It returns once the stream has ended and the last run has deleted its topics. Canceling
-// ctx stops the runs, but keeps the stream open for their results.
+// ServeCoordinator executes the runs that a Remote requests through stream, with n generators that connect to listener
+// and know the token. It returns once the stream has ended and the last run has deleted its topics. Canceling ctx stops
+// the runs, but keeps the stream open for their results.
 func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listener net.Listener, token string, n int) error {
 	dir, err := os.MkdirTemp("", "rmqbench-coordinator-")
 	if err != nil {
@@ -132,12 +133,13 @@ func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listener n
 	})
 	<-conn.Context().Done()
 	cancel(context.Cause(conn.Context()))
-	c.running.Lock() // for good
+	c.running.Lock() // waits for the last run; never unlocked
 	_ = await()
 	return nil
 }
 
-// awaitAttach returns the stream once it has something to read. What a container writes before then is lost.
+// awaitAttach returns the stream once there is input to read. Output that a container writes before the Remote has
+// attached is lost.
 func awaitAttach(ctx context.Context, stream io.ReadWriteCloser) (io.ReadWriteCloser, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, attachTimeout, i18n.Errorf("nothing was received for %s", attachTimeout))
 	defer cancel()
@@ -220,7 +222,7 @@ func (c *coordinator) start(ctx context.Context, conn *rpc.Conn, request startRe
 	return nil
 }
 
-// measureForRemote is execute without its last step, finish, which is left to the Remote.
+// measureForRemote does the steps of execute except for the last step, finish, which the Remote does.
 func (r *run) measureForRemote(ctx context.Context, request startRequest) (err error) {
 	if request.AutoDriver {
 		if name := r.chooseDriver(); name != r.Options.Driver {

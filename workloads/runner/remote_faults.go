@@ -8,13 +8,15 @@ import (
 	"rmqbench/workloads/internal/rpc"
 )
 
-// The calls of a coordinator to its Remote, which has the user's shell and kubeconfig.
+// These are the methods that a coordinator calls on its Remote, which has the user's shell and
+// kubeconfig.
 const (
 	podsMethod  rpc.Method[rpc.None, []kubectl.Pod]      = "operator.pods"
 	applyMethod rpc.Method[profiles.Operation, rpc.None] = "operator.apply"
 )
 
-// forwardedOperator is the profiles.Operator at the other end of a connection.
+// forwardedOperator is a profiles.Operator that forwards each call to the other end of a
+// connection.
 type forwardedOperator struct{ conn *rpc.Conn }
 
 func (o forwardedOperator) Pods(ctx context.Context) ([]kubectl.Pod, error) {

@@ -13,7 +13,7 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// replacedFiles are the files of a run that are replaced as a whole. The others only grow.
+// replacedFiles are the files of a run that are replaced as a whole. The other files are append-only.
 var replacedFiles = []string{results.RunFile, results.LedgerFile}
 
 // fileChange is the new content of one of replacedFiles, or the bytes that were appended to another file.
@@ -28,8 +28,8 @@ type mirrorSource struct {
 	sent map[string]fs.FileInfo // the files as they were last read
 }
 
-// changes returns what has changed since the last call. run.json is read first and comes last, so a mirror whose
-// run.json says that the run has finished is complete.
+// changes returns what has changed since the last call. run.json is read first and returned last, so a mirror
+// whose run.json says that the run has finished is complete.
 func (m *mirrorSource) changes() (all []fileChange, err error) {
 	for _, pattern := range append(slices.Clone(replacedFiles), results.TimelineFile, results.LogFile, "*.hlog", results.PprofDir+"/*") {
 		names, _ := fs.Glob(os.DirFS(m.dir), pattern) // only fails on a bad pattern

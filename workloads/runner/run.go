@@ -53,12 +53,12 @@ type run struct {
 	shared   *SharedTarget // keeps the target up for other workloads; nil if the run owns its target
 
 	dir             string
-	id              string       // if a Remote has chosen it
+	id              string       // set only if a Remote has chosen the ID
 	suffix          string       // random; distinguishes runs that start in the same second
 	result          *results.Run // what is known so far
 	writer          *results.Writer
 	log             *slog.Logger
-	logFile         *os.File       // of log; generators add their lines to it
+	logFile         *os.File       // the file behind log; generators append their lines to it
 	owner           *dirlock.Lock  // held while the nodes have temporary data
 	found           []i18n.Message // warnings about the running target
 	discardsCommits bool           // see load.Config
@@ -70,11 +70,11 @@ func (r *run) warn(m i18n.Message) {
 	r.found = append(r.found, m)
 }
 
-// Run starts the target, drives the load, saves the result and stops the target. observer may be nil.
-// Canceling ctx ends the load early and marks the run incomplete.
+// Run starts the target, drives the load, saves the result and stops the target. observer may be nil. Canceling ctx
+// ends the load early and marks the run incomplete.
 //
-// The record is nil if nothing was measured. Otherwise it is returned even with an error, for example
-// if it could not be saved or the target could not be stopped.
+// The record is nil if nothing was measured. Otherwise the record is returned even with an error, for example if the
+// result could not be saved or the target could not be stopped.
 func (j *Job) Run(ctx context.Context, observer Observer) (*results.Record, error) {
 	return j.newRun(observer, nil).execute(ctx)
 }
@@ -95,12 +95,12 @@ func (r *run) execute(ctx context.Context) (*results.Record, error) {
 		measure = r.measureRemotely
 	}
 	problem := r.withLog(ctx, measure)
-	_ = r.owner.Close() // its directory is gone
+	_ = r.owner.Close() // the locked directory is already removed
 	if r.Options.Pprof && len(r.result.Phases) > 0 {
 		r.observer.Note(describePprof(r.dir))
 	}
 	if problem != nil {
-		r.result.Verdict.Status = results.Incomplete // as the exit code says
+		r.result.Verdict.Status = results.Incomplete // must agree with the exit code
 		r.result.Verdict.AddReasons(i18n.MessageOf(problem))
 	}
 	return r.finish(problem)
@@ -123,7 +123,8 @@ func (r *run) createRecord() (err error) {
 	r.result = r.Describe()
 	r.result.Started = time.Now().UTC()
 	id := results.ID(r.result.Started, r.Plan.Name, r.Profile.Name)
-	if r.dir = r.Options.Out; r.dir != "" { // no directory reserves the ID, and baselines and exports identify runs by it
+	// With --out, nothing makes the ID unique, so add a suffix. Baselines and exports identify runs by their IDs.
+	if r.dir = r.Options.Out; r.dir != "" {
 		r.result.ID = cmp.Or(r.id, id+"-"+r.suffix)
 	} else if r.dir, err = results.NewDir(id); err != nil {
 		return err
@@ -164,7 +165,7 @@ func (r *run) finish(problem error) (*results.Record, error) {
 	return rec, problem
 }
 
-// isSetupProblem reports whether an error that has prevented a run would prevent every other one too.
+// isSetupProblem reports whether an error that has prevented a run would prevent every other run too.
 func isSetupProblem(err error) bool {
 	return driver.IsSetupError(err) || errors.Is(err, load.ErrGroupInUse) || errors.Is(err, errNotEffective) ||
 		errors.Is(err, workloads.ErrUnknownBroker) || errors.Is(err, wire.ErrCluster) ||
@@ -237,7 +238,7 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 	}
 	data := brokerDataDir(cluster.Nodes(), r.dir)
 	r.result.Environment = results.Probe(data)
-	if external { // its data is not on this machine
+	if external { // the brokers' data is not on this machine
 		r.result.Environment.Filesystem, r.result.Environment.Disk = "", results.Disk{}
 	} else if text := warnInMemory(r.result.Environment, data); !text.IsZero() {
 		r.observer.Note(text)
@@ -263,7 +264,7 @@ func (r *run) startTarget(ctx context.Context, opt profiles.Options) (profiles.C
 
 // claimData locks the nodes' temporary data directory; see dirlock.RemoveAbandoned.
 func (r *run) claimData(dir string) {
-	_ = r.owner.Close() // from an earlier attempt to start, if there was one
+	_ = r.owner.Close() // releases the lock of an earlier attempt to start, if any
 	var err error
 	if r.owner, err = dirlock.Claim(dir); err != nil {
 		r.log.Warn("the nodes' temporary data will stay if this process is killed", "error", err)
@@ -371,7 +372,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	return nil
 }
 
-// samplingConfig names no nodes if the target is not RocketMQ.
+// samplingConfig returns the configuration of the sampler, which lists no nodes if the target is not RocketMQ.
 func (r *run) samplingConfig(cluster profiles.Cluster) sampling.Config {
 	if !r.Profile.System.HasNameServers() {
 		return sampling.Config{Log: r.log}
@@ -383,8 +384,9 @@ func (r *run) samplingConfig(cluster profiles.Cluster) sampling.Config {
 	}
 }
 
-// abortAfter returns load.Config.AbortAfter. The default for a cluster that others may depend on outlasts a failover
-// and the 30 s after which clients refresh their routes.
+// abortAfter returns load.Config.AbortAfter. Other users may depend on an external cluster, so a run against it
+// aborts by default, except in a drill. The default is longer than a failover plus the 30 s after which clients
+// refresh their routes.
 func (j *Job) abortAfter() time.Duration {
 	switch {
 	case j.Plan.Limits.AbortAfter != nil:
@@ -412,7 +414,8 @@ func loadStartError(err error, exit *profiles.Exit) error {
 	return i18n.CodedErrorf("load.startFailed", "the load could not be started: %w", err)
 }
 
-// targetRunID names the run's topics and groups on the target, and marks its messages.
+// targetRunID returns the ID that is part of the run's topic and group names on the target, and that marks the run's
+// messages.
 func (r *run) targetRunID() string {
 	return r.result.Started.Format("20060102T150405") + "-" + r.suffix
 }

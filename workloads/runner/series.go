@@ -24,15 +24,15 @@ import (
 // SeriesOptions configure Series.
 type SeriesOptions struct {
 	Repeat int  // runs of each job
-	Resume bool // keep the complete runs that the jobs' directories hold, and make only the missing ones
-	// CoolDown is the longest wait before each run for the machine to become idle, so that a run does not
-	// suffer from its predecessor's leftovers, such as dirty pages. With 0 runs follow each other at once.
+	Resume bool // keep the complete runs in the jobs' directories, and execute only the missing runs
+	// CoolDown is the longest wait before each run for the machine to become idle, so that the aftereffects of
+	// the previous run, such as dirty pages, do not affect the next run. Zero disables the wait.
 	CoolDown time.Duration
 	Observer SeriesObserver // may be nil
 }
 
-// Dir returns the directory of the run in a round, counted from 0, for a job whose Options.Out is out: a
-// numbered directory below out, or out itself if there is only one round or out is empty.
+// Dir returns the directory of a job's run in a round, which is counted from 0. out is the job's Options.Out.
+// The result is a numbered directory below out, or out itself if there is only one round or out is empty.
 func (o *SeriesOptions) Dir(out string, round int) string {
 	if out == "" || o.Repeat == 1 {
 		return out
@@ -40,13 +40,13 @@ func (o *SeriesOptions) Dir(out string, round int) string {
 	return filepath.Join(out, strconv.Itoa(round+1))
 }
 
-// SeriesObserver follows a sequence of runs. Its methods are called by the goroutine that makes the runs.
+// SeriesObserver follows a sequence of runs. Its methods are called by the goroutine that executes the runs.
 type SeriesObserver interface {
 	// Note receives a sentence for the user between runs.
 	Note(i18n.Message)
 	// RunStarting returns the observer of a run, or nil.
 	RunStarting(*Job) Observer
-	// RunEnded is called after each run, and for each one that a resumed series keeps.
+	// RunEnded is called after each run, and for each complete run that a resumed series keeps.
 	RunEnded(Result)
 }
 
@@ -58,8 +58,8 @@ type Result struct {
 	Job    *Job
 	Record *results.Record // as from Job.Run
 	Err    error
-	Kept   bool // it was complete already, and was read from disk
-	Noisy  bool // it began although the machine had not become idle within CoolDown
+	Kept   bool // the run was already complete, and was read from disk
+	Noisy  bool // the run began although the machine had not become idle within CoolDown
 }
 
 // Round is one run of every job.
@@ -72,13 +72,13 @@ type Round struct {
 
 // Series runs each job o.Repeat times, and yields after every round.
 //
-// Jobs with the same profile, driver and overrides form a variant. Variants are interleaved, A B, B A,
-// A B, …, so that drift of the machine affects all alike. The workloads of one variant run back to back,
-// and share a start of the target if they need the same broker settings.
+// Jobs with the same profile, driver and overrides form a variant. Variants are interleaved, A B, B A, A B, …,
+// so that drift of the machine affects all variants equally. The workloads of one variant run back to back, and
+// share a start of the target if they need the same broker settings.
 //
-// A failed run is one of the round's Results, and does not end the series. An error is yielded last,
-// with the runs of its round so far: if the series cannot begin, if a run's error wraps ErrUsage, or if ctx
-// is canceled or a generator is lost while runs remain in the round.
+// A failed run is one of the round's Results, and does not end the series. The series ends with an error, which
+// is yielded with the runs of the current round so far, if the series cannot begin, if a run's error wraps
+// ErrUsage, or if ctx is canceled or a generator is lost while runs remain in the round.
 func Series(ctx context.Context, jobs []*Job, o SeriesOptions) iter.Seq2[Round, error] {
 	if o.Observer == nil {
 		o.Observer = nopObserver{}
@@ -113,8 +113,8 @@ type series struct {
 	idle idleWaiter
 }
 
-// prepare finds the runs to keep, and checks that the targets of the others can be started, so that
-// no variant runs in vain because another one cannot.
+// prepare finds the runs to keep, and checks that the targets of the remaining runs can be started. Without this
+// check, one variant could run in vain before another variant fails to start.
 func (s *series) prepare(ctx context.Context, jobs []*Job) (err error) {
 	for _, j := range jobs {
 		if s.kept[j], err = s.keptRuns(&j.Options, j.Describe()); err != nil {
@@ -201,8 +201,8 @@ type idleWaiter struct {
 	base     float64 // CPU share in use before the first run
 }
 
-// wait returns how long it waited, and whether the machine became idle. The first call only measures the base.
-// Without CPU statistics, as on systems other than Linux, it does not wait.
+// wait returns how long it waited, and whether the machine became idle. The first call only measures the
+// baseline CPU use. Without CPU statistics, as on systems other than Linux, it does not wait.
 func (q *idleWaiter) wait(ctx context.Context) (took time.Duration, idle bool) {
 	if q.limit <= 0 {
 		return 0, true
@@ -261,13 +261,13 @@ func readCPUTimes() (busy, total float64, err error) {
 	return busy, busy + c.Idle, nil
 }
 
-// A series has no state beside its runs, in the directories 1, 2, 3, …. A run is complete if its run.json
-// says so, and that file is replaced atomically when the run ends. A series can therefore be resumed wherever
+// The only state of a series is its runs, in the directories 1, 2, 3, …. A run is complete if its run.json says
+// so, and run.json is replaced atomically when the run ends. A series can therefore be resumed no matter when
 // the generator was killed.
 
-// keptRuns returns the rounds whose runs in job.Out are complete, and renames the incomplete ones. own describes
-// the runs of this series; nothing is renamed if it holds a run of another one. Without Resume, any run there
-// is an error.
+// keptRuns returns the rounds whose runs in job.Out are complete, and renames the directories of incomplete
+// runs. own describes the runs of this series. If job.Out holds a run of another series, keptRuns renames
+// nothing and returns an error. Without Resume, any existing run is an error.
 func (o *SeriesOptions) keptRuns(job *Options, own *results.Run) (map[int]bool, error) {
 	out := job.Out
 	if !o.Resume {
@@ -290,7 +290,7 @@ func (o *SeriesOptions) keptRuns(job *Options, own *results.Run) (map[int]bool, 
 		rec, err := Open(dir)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			if info, err := os.Stat(dir); err == nil && info.IsDir() { // its run.json was never written
+			if info, err := os.Stat(dir); err == nil && info.IsDir() { // the run never wrote its run.json
 				incomplete = append(incomplete, dir)
 			}
 			continue
@@ -318,7 +318,8 @@ func (o *SeriesOptions) keptRuns(job *Options, own *results.Run) (map[int]bool, 
 	return kept, nil
 }
 
-// SeriesDiff describes why two runs do not belong to one series. It returns "" if they do.
+// SeriesDiff describes why two runs do not belong to the same series. It returns the zero Message if they belong
+// together.
 func SeriesDiff(own, kept *results.Run) i18n.Message {
 	switch {
 	case !own.Workload.SameLoad(&kept.Workload) || own.Workload.Seed != kept.Workload.Seed:
@@ -335,9 +336,10 @@ func SeriesDiff(own, kept *results.Run) i18n.Message {
 	return i18n.None
 }
 
-// CheckSameMachine returns an error if the runs in dir, whose environment is kept, were made on another
-// machine, because new runs would not be comparable with them. The zero Environment, of runs that never
-// started, is accepted, and so is any with a Remote, whose machines Kubernetes chooses.
+// CheckSameMachine returns an error if the runs in dir were made on another machine, because new runs would not
+// be comparable with them. kept is the environment that these runs recorded. The zero Environment, of runs that
+// never started, is accepted. With a Remote every environment is accepted, because Kubernetes chooses the
+// machines.
 func (o *Options) CheckSameMachine(dir string, kept results.Environment) error {
 	there, here := describeMachine(kept), describeMachine(results.Probe(dir))
 	if kept.Cores == 0 || o.Remote != nil || there == here {
@@ -377,7 +379,8 @@ func markSuperseded(dir string) error {
 	}
 }
 
-// describeMachine rounds the memory size, which varies slightly from one boot to the next.
+// describeMachine identifies a machine by its CPU, cores, memory and kernel. The memory size is rounded, because
+// it varies slightly from one boot to the next.
 func describeMachine(e results.Environment) string {
 	return fmt.Sprintf("%s, %s, %.3g GiB, %s", e.CPU, results.CoresOf(e.Cores, e.CPULimit), float64(e.MemoryBytes)/(1<<30), e.Kernel)
 }

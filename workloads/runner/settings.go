@@ -25,7 +25,7 @@ var reportedSettings = []string{
 	"pullMessageThreadPoolNums", "diskMaxUsedSpaceRatio", "maxMessageSize", "inSyncReplicas", "allAckInSyncStateSet",
 }
 
-// brokerOverrides returns the broker settings of the workload, overridden by those of --set.
+// brokerOverrides returns the broker settings of the workload, overridden by the settings of --set.
 func brokerOverrides(plan *workloads.Plan, sets overrides) map[string]string {
 	all := map[string]string{}
 	maps.Copy(all, plan.Broker)
@@ -77,7 +77,7 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 	return warnings, i18n.Errorf("the settings of the Java nodes cannot be checked: %w", err)
 }
 
-// checkMessageSize returns a usage error if plan sends more at once than limit, the setting maxMessageSize of node.
+// checkMessageSize returns a usage error if a single send of plan is larger than limit, which is the node's maxMessageSize.
 func checkMessageSize(plan *workloads.Plan, node i18n.Message, limit string, external bool) error {
 	bytes, err := strconv.Atoi(limit)
 	for _, p := range plan.Producers {
@@ -109,9 +109,9 @@ func checkPullBatch(plan *workloads.Plan, n results.Node) error {
 // errNotEffective means that a running node reports a different value than was requested.
 var errNotEffective = i18n.Errorf("a setting is not in force")
 
-// verifySettings compares the requested settings with those that the running nodes report, and records the
-// differences. It finds the values that a Java node overrides, and is the only check that an external
-// cluster allows. written holds the configuration files of started nodes, as NODE.KEY.
+// verifySettings compares the requested settings with the settings that the running nodes report, and records the
+// differences. The comparison finds the values that a Java node overrides, and is the only possible check for an external
+// cluster. written holds the configuration files of started nodes, as NODE.KEY.
 func (r *run) verifySettings(written map[string]string, nodes []results.Node) error {
 	advice := i18n.Sprintf(
 		"rmqbench does not change an external cluster: change its brokers, or run without the workload's settings (--set 'broker={}')")
@@ -180,8 +180,8 @@ func dependsOnRole(key string, settings map[string]string) bool {
 	return (elected || slave) && (slices.Contains(results.Elected, key) || key == "accessMessageInMemoryMaxRatio")
 }
 
-// requiredOfExternal returns the settings that the brokers of an external cluster must have.
-// enablePropertyFilter is left out: without it, consumers fail with the broker's own remark.
+// requiredOfExternal returns the settings that the brokers of an external cluster must have. enablePropertyFilter is left
+// out for a plan with SQL filters: if that setting is off, consumers fail with the broker's own remark.
 func requiredOfExternal(plan *workloads.Plan) map[string]string {
 	required := maps.Clone(plan.Broker)
 	if slices.ContainsFunc(plan.Consumers, func(c workloads.Consumer) bool { return c.SQL != "" }) {
@@ -190,8 +190,8 @@ func requiredOfExternal(plan *workloads.Plan) map[string]string {
 	return required
 }
 
-// recordedSettings returns the settings for the run's record. For started nodes they are the configured ones,
-// with the elected roles; for an external cluster they are reportedSettings.
+// recordedSettings returns the settings for the run's record. For nodes that the run started, these are the configured
+// settings, with the roles that the election assigned. For an external cluster, they are the keys in reportedSettings.
 func (r *run) recordedSettings(written map[string]string, nodes []results.Node) map[string]string {
 	all := secret.ConcealSettings(written)
 	var brokers []string
@@ -237,15 +237,16 @@ func brokerSettings(nodes []results.Node) (all []map[string]string) {
 
 const delayTable = "messageDelayLevel"
 
-// timingForms has the broker settings that say when a message is due, with the form of their values. The user may
-// declare them for an external cluster.
+// timingForms maps the broker settings that determine when a message is due to the pattern of their values. The user may
+// declare these settings for an external cluster.
 var timingForms = map[string]*regexp.Regexp{
 	delayTable:           regexp.MustCompile(`^(\d{1,5}[smhd]( |$))+$`),
 	"transactionTimeOut": regexp.MustCompile(`^\d{1,9}$`), "transactionCheckInterval": regexp.MustCompile(`^\d{1,9}$`),
 }
 
-// timingSettings returns load.Config.Broker: each key of timingForms as the user has declared it or as all brokers report it,
-// and otherwise "". It returns a usage error if the plan has a delay level that the table lacks.
+// timingSettings returns load.Config.Broker. Each key of timingForms has the value that all brokers report, or else the
+// value that the user declared, or else "". It returns a usage error if the plan uses a delay level that messageDelayLevel
+// lacks.
 func (r *run) timingSettings() (map[string]string, error) {
 	all, brokers := map[string]string{}, brokerSettings(r.result.Nodes)
 	for key := range timingForms {
@@ -258,7 +259,7 @@ func (r *run) timingSettings() (map[string]string, error) {
 		if r.protocol() == profiles.Remoting {
 			return all, nil
 		}
-		delete(all, delayTable) // the driver turns levels into times, by the default table
+		delete(all, delayTable) // the driver converts delay levels into delivery times with the default table
 	}
 	levels := len(payload.DelayLevels(all[delayTable])) - 1
 	for _, p := range r.Plan.Producers {
@@ -300,7 +301,7 @@ func foldCommonSettings(all map[string]string, brokers []string) map[string]stri
 type overrides struct {
 	workload []string          // path=value of the workload
 	broker   map[string]string // settings of the brokers that are started
-	declared map[string]string // see timingForms; loadProfile moves these here from broker
+	declared map[string]string // see timingForms; loadProfile moves these keys here from broker
 	target   map[string]string // keys of the profile, see profiles.Profile.Set
 	unused   map[string]string // the workload's broker settings, if the target is a peer
 }
@@ -326,7 +327,7 @@ func parseOverrides(all []string, external bool) (overrides, error) {
 	return out, nil
 }
 
-// runnableProfile is loadProfile, and also requires the address of an external target.
+// runnableProfile is like loadProfile, but also requires an external target to have an address.
 func (s overrides) runnableProfile(name string) (*profiles.Profile, error) {
 	p, err := s.loadProfile(name)
 	if err != nil {
@@ -361,7 +362,7 @@ func (s overrides) loadProfile(name string) (*profiles.Profile, error) {
 		}
 	}
 	if user, set := s.target["accessKey"]; set && p.Access.AccessKey != "" && user != p.Access.AccessKey {
-		p.Access.SecretKey = "" // it belongs to the profile's user
+		p.Access.SecretKey = "" // the secret key belongs to the profile's user
 	}
 	for key, value := range s.target {
 		if err := p.Set(key, value); err != nil {

@@ -12,7 +12,7 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// assignment is what a generator needs for one run: the job, and what the coordinator has found out about the target.
+// assignment is what a generator needs for one run: the job, and what the coordinator has learned about the target.
 type assignment struct {
 	Job        packedJob
 	Addresses  []string // see driver.Options
@@ -26,8 +26,8 @@ type assignment struct {
 	Broker          map[string]string
 }
 
-// The coordinator brackets each run with begin and end. In between, the engines talk to each other, and the generator
-// sends its log.
+// The coordinator calls beginMethod before each run and endMethod after it. In between, the load engines of the
+// coordinator and the generator communicate directly, and the generator sends its log through logMethod.
 const (
 	beginMethod rpc.Method[assignment, rpc.None] = "generator.begin"
 	endMethod   rpc.Method[rpc.None, rpc.None]   = "generator.end"
@@ -37,7 +37,7 @@ const (
 // endTimeout bounds the wait for generators to close their clients.
 const endTimeout = 30 * time.Second
 
-// generate is load.Run, on the generators of the job's fleet if it has one.
+// generate runs the load like load.Run, on the generators of the job's fleet if the job has a fleet.
 func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.Config) (*results.Run, error) {
 	fleet := r.Options.Fleet
 	if fleet == nil {
@@ -69,7 +69,7 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 	return r.runEngine(ctx, cluster, cfg)
 }
 
-// runEngine is load.Run, and saves profiles if the job asks for them.
+// runEngine calls load.Run, and saves pprof profiles if the job asks for them.
 func (r *run) runEngine(ctx context.Context, cluster profiles.Cluster, cfg load.Config) (*results.Run, error) {
 	if r.Options.Pprof {
 		p := &profiler{cluster: cluster, dir: filepath.Join(r.dir, results.PprofDir), note: func(text i18n.Message) {

@@ -24,7 +24,8 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// warnInMemory returns a warning if the brokers' data in dir is on an in-memory file system, and otherwise "".
+// warnInMemory returns a warning if the brokers' data in dir is on an in-memory file system, and otherwise the zero
+// Message.
 func warnInMemory(e results.Environment, dir string) i18n.Message {
 	if e.Filesystem != "tmpfs" && e.Filesystem != "ramfs" {
 		return i18n.None
@@ -69,7 +70,7 @@ func (c faultInjector) Fault(ctx context.Context, f faults.Fault) (load.Effect, 
 	}
 	over := func(ctx context.Context) error {
 		undoCtx := ctx
-		if c.external { // the node must be back, so that the run can delete its topics
+		if c.external { // the node must be restored even if ctx ends, so that the run can delete its topics
 			undoCtx = context.WithoutCancel(ctx)
 		}
 		if f.For == 0 { // a fault without a duration is undone at once
@@ -98,21 +99,21 @@ func faultActions(plan *workloads.Plan) []faults.Action {
 	return all
 }
 
-// SharedTarget keeps a target running across the runs of several workloads, which saves its start and warm-up.
-// The zero value is ready to use, and must be closed. It is not safe for concurrent use.
-// It restarts the target for a workload that needs other settings or faults.
+// SharedTarget keeps a target running across the runs of several workloads, which saves the time to start and warm up
+// the target. The zero value is ready to use, and must be closed. A SharedTarget is not safe for concurrent use. The
+// target is restarted for a workload that needs other settings or faults.
 type SharedTarget struct {
 	running profiles.Cluster // nil if none is running
-	config  string           // the overrides and faults that it was started with
+	config  string           // the overrides and faults that the target was started with
 	owner   *dirlock.Lock    // held while the nodes have temporary data
 }
 
-// Run is Job.Run, but leaves the target running. All jobs must have the same profile.
+// Run is like Job.Run, but leaves the target running. All jobs must have the same profile.
 func (h *SharedTarget) Run(ctx context.Context, j *Job, observer Observer) (*results.Record, error) {
 	return j.newRun(observer, h).execute(ctx)
 }
 
-// acquire returns the running target if it fits opt, and otherwise starts a new one.
+// acquire returns the running target if it matches opt, and otherwise starts a new target.
 func (h *SharedTarget) acquire(ctx context.Context, r *run, opt profiles.Options) (profiles.Cluster, error) {
 	with := fmt.Sprint(opt.Overrides, opt.Faults)
 	if h.running != nil && h.config == with && h.allNodesRunning() {
@@ -134,13 +135,13 @@ func (h *SharedTarget) allNodesRunning() bool {
 // Close stops the target, and kills it if ctx has ended.
 func (h *SharedTarget) Close(ctx context.Context) {
 	if h.running != nil {
-		_ = h.running.Stop(ctx) // its runs are saved already
+		_ = h.running.Stop(ctx) // the runs on this target are already saved
 		_ = h.owner.Close()
 	}
 	h.running, h.owner = nil, nil
 }
 
-// borrowedCluster is a shared target, which a run stops only when it is aborted.
+// borrowedCluster wraps a shared target. Stop has no effect unless the run is aborted.
 type borrowedCluster struct{ profiles.Cluster }
 
 func (l borrowedCluster) Stop(ctx context.Context) error {
@@ -172,7 +173,8 @@ func watchNodes(ctx context.Context, cluster profiles.Cluster) *exitWatcher {
 	return d
 }
 
-// firstExit returns the first exit, or nil if there is none within grace. It returns an exit only once.
+// firstExit returns the first exit, or nil if there is none within grace. Later calls do not return the same exit
+// again.
 func (d *exitWatcher) firstExit(grace time.Duration) *profiles.Exit {
 	select {
 	case exit := <-d.seen:
@@ -190,7 +192,8 @@ func (d *exitWatcher) firstExit(grace time.Duration) *profiles.Exit {
 // inspectTimeout bounds one round of queries to all nodes.
 const inspectTimeout = 10 * time.Second
 
-// slaveTimeout applies to the slaves of an external cluster instead, so that a frozen one does not hold up the load.
+// slaveTimeout replaces inspectTimeout for the slaves of an external cluster, so that a frozen slave does not delay the
+// load.
 const slaveTimeout = 2 * time.Second
 
 // describeNodes returns every node of the target with the settings that it reports. In an external cluster,
@@ -254,8 +257,8 @@ func newNodes(known, found []results.Node) []results.Node {
 	})
 }
 
-// queryNodes concurrently fetches the nodes' settings and, in an external cluster, their versions, which needs no admin
-// rights. A node that does not respond is only logged.
+// queryNodes concurrently fetches the nodes' settings and, in an external cluster, their versions. Fetching a version
+// needs no admin rights. A node that does not respond is only logged.
 func (r *run) queryNodes(ctx context.Context, client *wire.Inspector, nodes []results.Node) {
 	var all sync.WaitGroup
 	for i := range nodes {
@@ -273,7 +276,7 @@ func (r *run) queryNodes(ctx context.Context, client *wire.Inspector, nodes []re
 				}
 			})
 		}
-		if !r.Profile.ClientOnly() && n.Role != profiles.RoleProxy { // a proxy has no request for that
+		if !r.Profile.ClientOnly() && n.Role != profiles.RoleProxy { // a proxy has no request that returns its settings
 			all.Go(func() {
 				var err error
 				if n.Settings, err = client.Settings(ctx, n.Role, n.Address); err != nil {

@@ -13,16 +13,16 @@ import (
 	"rmqbench/workloads"
 )
 
-// Matrix lists the variants of a comparison: every combination of a profile, a driver and one value of
-// each varied setting. The settings java.* apply only to the profiles with Java nodes, if there are any,
-// and java.version only to those of RocketMQ, if there are any.
+// Matrix lists the variants of a comparison: every combination of a profile, a driver and one value of each varied
+// setting. If some profiles have Java nodes, the java.* settings apply only to these profiles. Likewise, if some of
+// these profiles run RocketMQ, java.version applies only to them.
 type Matrix struct {
 	Profiles, Drivers []string
 	Vary              []string // KEY=VALUE,VALUE…; KEY is a path of Options.Set, or the plain name of a broker setting
 }
 
-// Prepare returns a job for each variant of base. The Options.Out of each is a relative directory that
-// is named after the variant; place it with Job.WithOut.
+// Prepare returns a job for each variant of base. Each job's Options.Out is a relative directory that is named after
+// the variant. Use Job.WithOut to choose the final location.
 func (m Matrix) Prepare(base Options) (jobs []*Job, err error) {
 	vary, err := parseAxes(base.Workload, base.Set, m.Vary)
 	if err != nil {
@@ -50,7 +50,8 @@ func (m Matrix) Prepare(base Options) (jobs []*Job, err error) {
 	return jobs, checkDistinct(jobs)
 }
 
-// isForOthers reports whether an override is a java.* setting that does not apply to a profile, but to another of all.
+// isForOthers reports whether set is a java.* override that does not apply to profile, but applies to another profile
+// in all.
 func isForOthers(set, profile string, all []string) bool {
 	key, _, _ := strings.Cut(set, "=")
 	applies := func(name string) bool {
@@ -97,8 +98,8 @@ func checkDistinct(jobs []*Job) error {
 type axis struct {
 	key    string // a path of Options.Set
 	values []string
-	// notInWorkload is set for a plain name that is taken for a broker setting because the
-	// workload does not have it. It is the workload's error, which may suggest another name.
+	// notInWorkload is set if a plain name is treated as a broker setting because the workload has no such key. It
+	// holds the workload's error, which may suggest another name.
 	notInWorkload error
 }
 
@@ -173,8 +174,8 @@ func splitValues(list string) []string {
 	return append(out, strings.TrimSpace(list[from:]))
 }
 
-// newAxis resolves the key of a --vary: a value of the workload, a setting of the target, or else a broker
-// setting by its plain name. Each variant validates the latter against its own brokers.
+// newAxis resolves the key of a --vary as a key of the workload, as a setting of the target, or else as the plain name
+// of a broker setting. Each variant validates a broker setting against its own brokers.
 func newAxis(workload string, set []string, key string, values []string) (axis, error) {
 	own, err := parseOverrides([]string{key + "=" + values[0]}, true) // some variants may be external
 	if err != nil {
@@ -199,8 +200,8 @@ func newAxis(workload string, set []string, key string, values []string) (axis, 
 	return a, err
 }
 
-// explainUnknown adds the workload's suggestion to the error for a plain name that is neither a
-// broker setting nor similar to one.
+// explainUnknown adds the workload's suggestion to the error for a plain name that is neither a broker setting nor
+// similar to any broker setting.
 func explainUnknown(all []axis, err error) error {
 	var setting *profiles.SettingError
 	if !errors.As(err, &setting) || !setting.Unknown || setting.Similar != "" {

@@ -18,21 +18,21 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// Java nodes are slow until the JIT has compiled their hot code. Four brokers on two cores took 90 s, in which
-// their median latency fell from 300 ms to 0.5 ms. The time depends on the machine and the workload, so the
-// nodes get the workload's load until their compiler threads are idle.
+// Java nodes are slow until the JIT has compiled their hot code. Four brokers on two cores took 90 s, in which their
+// median latency fell from 300 ms to 0.5 ms. The time depends on the machine and the workload, so the warm-up runs the
+// workload until their compiler threads are idle.
 const (
 	measuresJIT       = runtime.GOOS == "linux" // the CPU time of threads is read from /proc
-	fixedWarmUp       = 90 * time.Second        // used without it
+	fixedWarmUp       = 90 * time.Second        // used if JIT activity cannot be measured
 	maxWarmUp         = 5 * time.Minute
 	jitSampleInterval = 5 * time.Second
 	jitIdleShare      = 0.1 // share of one core that idle compilers may use
-	jitIdleSamples    = 2   // consecutive samples that must find them idle
+	jitIdleSamples    = 2   // consecutive samples that must find the compilers idle
 )
 
 var errWarm = i18n.Errorf("the nodes are warm")
 
-// warmUp loads the Java nodes until their JIT compilers are idle. That load is not part of the result.
+// warmUp loads the Java nodes until their JIT compilers are idle. The warm-up load is not part of the result.
 func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitWatcher) error {
 	if !r.WarmsUp() {
 		return nil
@@ -84,7 +84,7 @@ func (r *run) loadUntilJITIdle(ctx context.Context, cfg load.Config, cluster pro
 			cancel(errWarm)
 		}
 	}
-	var loaded sync.Once // the compilers are also idle before the load
+	var loaded sync.Once // watch only once the load runs, because the compilers are also idle before the load
 	cfg.Progress = func(results.Snapshot) { loaded.Do(func() { go watch() }) }
 	_, err = r.generate(warming, cluster, cfg)
 	return errors.Is(context.Cause(warming), errWarm), err
