@@ -5,7 +5,8 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// admin has the optional interfaces of Config.Admin. Those that it does not implement are nil.
+// admin holds the optional interfaces of Config.Admin. A field is nil if Config.Admin does not
+// implement that interface.
 type admin struct {
 	pinger      driver.Pinger
 	provisioner driver.Provisioner
@@ -41,7 +42,8 @@ func newAdmin(from driver.Admin) (a admin) {
 
 var errNoTopicReader = i18n.Errorf("the admin client cannot read topics")
 
-// protocolOf returns the driver's Protocol, or one that knows nothing.
+// protocolOf returns the driver's Protocol, or unknownProtocol if the driver does not implement
+// Protocol.
 func protocolOf(d driver.Driver) driver.Protocol {
 	if p, ok := d.(driver.Protocol); ok {
 		return p

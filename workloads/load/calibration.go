@@ -12,8 +12,8 @@ import (
 	"rmqbench/workloads/load/internal/recorder"
 )
 
-// SleepLateness sleeps n times for d as pacers do, on a thread of its own. It returns how
-// late it woke up, in microseconds.
+// SleepLateness sleeps n times for d as pacers do, on a dedicated thread. It returns how late each sleep ended,
+// in microseconds.
 func SleepLateness(n int, d time.Duration) *hdrhistogram.Histogram {
 	var precise clock.Precise
 	defer precise.Pin()()

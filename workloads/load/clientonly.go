@@ -25,14 +25,14 @@ const (
 
 // groupSharing is what a client-only run knows about the other users of a group.
 type groupSharing struct {
-	consumable bool         // the run has created the group, or the user allows it to consume the messages of others there
-	popStart   topicOffsets // where a guarded group that pops was before the run; otherwise nil
+	consumable bool         // the run created the group, or the user allows the run to consume foreign messages in it
+	popStart   topicOffsets // offsets of a guarded POP group before the run; otherwise nil
 
-	backlog int64       // messages that its first members will get before those of the run
-	others  []string    // the other members, when they were last listed
-	shared  atomic.Bool // it had other members at some time
-	lists   int         // how often the members were listed while the run had some
-	ownSeen bool        // one of these lists had a member of the run
+	backlog int64       // messages that the first members will get before the run's messages
+	others  []string    // the other members, as of the last listing
+	shared  atomic.Bool // the group had other members at some time
+	lists   int         // how often the members were listed while the run had members in the group
+	ownSeen bool        // at least one of these listings contained a member of the run
 }
 
 // topicOffsets has an offset for each queue, by topic.
@@ -51,7 +51,8 @@ func (co *coordinator) eachGroup(f func(*consumerGroup) error) error {
 // seesGroups reports whether the run has checked the members and backlogs of its groups at the brokers.
 func (co *coordinator) seesGroups() bool { return co.admin.groups != nil }
 
-// listMembers returns the members that do not belong to the run, and whether any does.
+// listMembers returns the members that do not belong to the run, and whether the list also contained a member of the
+// run.
 func (g *consumerGroup) listMembers(ctx context.Context) (others []string, ownListed bool, err error) {
 	all, err := g.admin.Members(ctx, g.name(), g.topics.Names[0])
 	n := len(all)
@@ -59,7 +60,8 @@ func (g *consumerGroup) listMembers(ctx context.Context) (others []string, ownLi
 	return others, len(others) < n, err
 }
 
-// checkMembers refuses groups with other members. It comes before any pull, which could disturb them.
+// checkMembers refuses groups that have other members. It must run before any pull, because a pull could disturb these
+// members.
 func (co *coordinator) checkMembers(ctx context.Context) error {
 	if co.admin.groups == nil {
 		return nil
@@ -91,8 +93,9 @@ func (g *consumerGroup) watchMembers(ctx context.Context) {
 	}
 }
 
-// updateMembers lists the other members, and ends the run if they are not allowed. A list without a member of the
-// run proves nothing, because some clients choose their own IDs. After an error the next list will do.
+// updateMembers lists the other members, and ends the run if other members are not allowed. A list without any member
+// of the run proves nothing, because some clients choose their own IDs. Errors are ignored, because the members are
+// listed again soon.
 func (g *consumerGroup) updateMembers(ctx context.Context) {
 	others, ownListed, err := g.listMembers(ctx)
 	if err == nil && g.size() > 0 {
@@ -119,8 +122,8 @@ func (g *consumerGroup) subscribedTopics() []string {
 	return append(slices.Clip(all), g.admin.RetryTopic(g.name()))
 }
 
-// checkBacklogs refuses guarded groups with a backlog, unless an earlier run may have left it. Only if none is refused,
-// it moves the new groups that begin at the end there, for the reason given at skipToEnd.
+// checkBacklogs refuses guarded groups with a backlog, unless an earlier run may have left the backlog. If no group is
+// refused, it then commits the end offsets for new groups that should start at the end; skipToEnd explains why.
 func (co *coordinator) checkBacklogs(ctx context.Context) error {
 	if co.admin.groups == nil {
 		return nil
@@ -148,8 +151,8 @@ func (co *coordinator) checkBacklogs(ctx context.Context) error {
 	})
 }
 
-// findBacklog returns how many stored messages the group will get. ends has the end of each queue of the topics in
-// which the group is new and is to begin there.
+// findBacklog returns how many stored messages the group will get. ends has the end offset of each queue, for the
+// topics in which the group is new and should start at the end.
 func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends topicOffsets, err error) {
 	if g.spec.Broadcast && g.spec.FromLast {
 		return 0, nil, nil
@@ -165,7 +168,7 @@ func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends to
 		}
 		lag, start, end, isNew := int64(0), map[driver.Queue]int64{}, map[driver.Queue]int64{}, true
 		for q, p := range positions {
-			if g.spec.Broadcast { // its members keep their own offsets
+			if g.spec.Broadcast { // the members of a broadcast group keep their own offsets
 				p.Committed = -1
 			}
 			lag, start[q], end[q], isNew = lag+p.Lag(), p.Max-p.Lag(), p.Max, isNew && p.Committed < 0
@@ -182,10 +185,10 @@ func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends to
 	return backlog, ends, nil
 }
 
-// settleGroup reads what a group has left uncommitted, and reports whether no message of the run is among it. The lag
-// cannot tell, because others keep sending. Unless others consume too, it then commits past the run's own messages,
-// up to the first foreign one of each queue, so that the next run finds no backlog. If from is not nil, the reading
-// starts there instead of at the committed offsets, and the commit may move the group back.
+// settleGroup reads the messages that a group has left uncommitted, and reports whether none of them belongs to the
+// run. The lag cannot show this, because other producers keep sending. settleGroup then commits past the run's own
+// messages, up to the first foreign message of each queue, so that the next run finds no backlog. If from is not nil,
+// reading starts at from instead of at the committed offsets, and the commit may move the group back.
 func (co *coordinator) settleGroup(g *consumerGroup, from topicOffsets) (consumedAll bool, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), co.layout.ScaleTimeout(cleanupTimeout))
 	defer cancel()
@@ -202,7 +205,8 @@ func (co *coordinator) settleGroup(g *consumerGroup, from topicOffsets) (consume
 			}
 		})
 		if len(offsets) > 0 {
-			commitCtx, cancel := context.WithTimeout(context.Background(), cleanupTimeout) // also what was read before a timeout
+			// The commit has its own timeout, so that what was read before a timeout is still committed.
+			commitCtx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 			err = errors.Join(err, co.admin.groups.Commit(commitCtx, g.name(), topic, offsets))
 			cancel()
 		}

@@ -10,12 +10,13 @@ import (
 	"rmqbench/workloads/load/internal/clock"
 )
 
-const clockRounds = 8 // round trips of a comparison with a generator's clock
+const clockRounds = 8 // round trips for each comparison with a generator's clock
 
-// clockOffset is how far a generator's clock is ahead of the coordinator's, give or take uncertainty.
+// clockOffset is how far a generator's clock is ahead of the coordinator's, plus or minus uncertainty.
 type clockOffset struct{ ahead, uncertainty time.Duration }
 
-// correction returns the offset if it is measurable. So processes that share a clock keep it as it is.
+// correction returns the offset if it exceeds its uncertainty, and otherwise 0, so that a clock that processes share
+// is never adjusted.
 func (c clockOffset) correction() time.Duration {
 	if c.ahead.Abs() <= c.uncertainty {
 		return 0
@@ -38,7 +39,7 @@ func (g *link) measureClock(ctx context.Context, c *clock.Run) (best clockOffset
 	return best, nil
 }
 
-// clockUncertainty returns how wrong the difference between the corrected times of two generators may be.
+// clockUncertainty returns the maximum error in the difference between the corrected times of two generators.
 func (f fleet) clockUncertainty() (d time.Duration) {
 	for _, g := range f {
 		d = max(d, 2*(g.offset.uncertainty+(g.offset.ahead-g.offset.correction()).Abs()))
@@ -46,7 +47,8 @@ func (f fleet) clockUncertainty() (d time.Duration) {
 	return d
 }
 
-// describeClocks adds the offsets of the generators' clocks to their shares, and measures how far they have drifted.
+// describeClocks adds the offsets of the generators' clocks to their shares, and measures how far the clocks have
+// drifted.
 func (f fleet) describeClocks(c *clock.Run, shares []results.GeneratorShare) {
 	_ = f[:len(shares)].each(func(g *link) error { // a generator that has died has no drift
 		s := &shares[g.index]
@@ -69,7 +71,7 @@ type targetClock struct {
 	skew, tolerance time.Duration
 }
 
-// compareClocks measures the target's clocks, if the admin client can.
+// compareClocks measures the target's clocks, if the admin client can read them.
 func (co *coordinator) compareClocks(ctx context.Context) (c targetClock) {
 	if co.admin.clocks == nil {
 		return c
@@ -87,7 +89,7 @@ func (co *coordinator) compareClocks(ctx context.Context) (c targetClock) {
 	return c
 }
 
-// unknownTiming returns what the plan depends on, and the run could not read.
+// unknownTiming returns the timing settings that the plan depends on, but that the run could not read.
 func (co *coordinator) unknownTiming() results.UnknownTiming {
 	levels := co.plan.Uses(workloads.DelayLevels)
 	_, hasLevels := co.cfg.Broker["messageDelayLevel"]

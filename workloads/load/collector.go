@@ -17,14 +17,15 @@ import (
 )
 
 const (
-	// The time between rounds is the resolution of the backlog. Short rounds also keep the bursts of the accounting short,
-	// which matters if it shares a process with the generator, but they cost a request to each remote one.
+	// The time between rounds is the resolution of the backlog. Short rounds also keep the accounting's bursts of work
+	// short, which matters if the accounting shares a process with the generator. However, each round costs a request to
+	// each remote generator.
 	shortRound = 20 * time.Millisecond
 	longRound  = 100 * time.Millisecond
 	// journalTimeout bounds the wait for a stalled generator before a rewind or after a fault.
 	journalTimeout = 5 * time.Second
-	// maxReportLag bounds the journals of remote generators if the coordinator or the network cannot keep up. It is longer
-	// than rpc.IdleTimeout, which bounds them if either end is frozen.
+	// maxReportLag limits the growth of remote generators' journals if the coordinator or the network cannot keep up. It
+	// is longer than rpc.IdleTimeout, which limits that growth if either end is frozen.
 	maxReportLag = 45 * time.Second
 )
 
@@ -39,13 +40,13 @@ type collector struct {
 	out        *output
 
 	errors   recorder.Errors            // of all clients, and of the coordinator's own requests
-	declined chan *observation.Declined // the first one
-	ledger   *ledger.Ledger             // of the accounting; it is safe for concurrent use
+	declined chan *observation.Declined // the first message that a guarded group declined
+	ledger   *ledger.Ledger             // the accounting's ledger; safe for concurrent use
 
 	quit    chan struct{}
 	running sync.WaitGroup
 
-	mu                       lock // is held during a round, and guards the rest
+	mu                       lock // held during a round; guards the fields below
 	accounting               *accounting.Aggregator
 	judge                    *judge.Judge
 	lastInterim, nextInterim time.Time
@@ -58,7 +59,8 @@ func newCollector(generators fleet, c *clock.Run, end *ending, j *judge.Judge, s
 	}
 }
 
-// open begins the rounds. It comes before the first member starts, which may get a backlog of any size.
+// open begins the rounds. It must be called before the first member starts, because that member may get a backlog of any
+// size.
 func (c *collector) open(a *accounting.Aggregator) {
 	c.accounting, c.ledger = a, a.Ledger
 	c.running.Go(c.runRounds)
@@ -94,7 +96,7 @@ func (c *collector) view(f func(*accounting.Aggregator)) {
 	f(c.accounting)
 }
 
-// record makes a round and then calls f, so that an event follows all observations that preceded it.
+// record runs a round and then calls f, so that an event is recorded after all observations that preceded the event.
 func (c *collector) record(f func(*accounting.Aggregator)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,7 +109,8 @@ func (c *collector) round(request observation.Request) time.Duration {
 	if c.clock.HasStart() {
 		request.At = c.clock.Elapsed()
 	}
-	// If a generator dies, its tallies must reach as far as its journal and as the length of the phase.
+	// If a remote generator dies, its tallies must cover the same time as its journal and the phase. So every round
+	// requests tallies.
 	request.Tallies = request.Tallies || c.generators.isRemote()
 	for stale := true; stale; {
 		var round []*observation.Report
@@ -124,7 +127,8 @@ func (c *collector) round(request observation.Request) time.Duration {
 	return request.At
 }
 
-// abandon considers a remote generator dead. It forgets what it reports, so one failed request leaves a gap for good.
+// abandon considers a remote generator dead. A generator discards what it has reported, so one failed request leaves a
+// permanent gap.
 func (c *collector) abandon(g *link, at time.Duration, err error) {
 	g.Conn.Close()
 	if c.accounting.Abandon(g.index); !g.final {
@@ -134,7 +138,7 @@ func (c *collector) abandon(g *link, at time.Duration, err error) {
 	}
 }
 
-// runRounds makes regular rounds, and one at the start of each phase.
+// runRounds runs rounds at regular intervals, and an extra round at the start of each phase.
 func (c *collector) runRounds() {
 	for pause := shortRound; c.sleep(pause); {
 		c.record(func(a *accounting.Aggregator) {
@@ -164,7 +168,7 @@ func (c *collector) sleep(d time.Duration) bool {
 	}
 	now := c.clock.Elapsed()
 	phase := c.clock.PhaseAt(now)
-	if now >= c.clock.To(phase) { // the last one
+	if now >= c.clock.To(phase) { // the last phase is over
 		return clock.Sleep(d, c.quit)
 	}
 	remaining := func() time.Duration { return min(now+d, c.clock.To(phase)) - c.clock.Elapsed() }
@@ -217,8 +221,8 @@ func (c *collector) runIntervals(length time.Duration) {
 	}
 }
 
-// endInterval closes the current interval, and stops the run if the judge says so. It does not cut the drain
-// short, which puts no more load on the target.
+// endInterval closes the current interval, and stops the run if the judge says so. The run is not stopped during the
+// drain, because the drain puts no more load on the target.
 func (c *collector) endInterval(last bool) (results.Snapshot, judge.Interval) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -235,7 +239,8 @@ func (c *collector) endInterval(last bool) (results.Snapshot, judge.Interval) {
 	return snapshot, ended
 }
 
-// updateInterim gives the judge the ledger so far. Reading it is throttled like saving it.
+// updateInterim passes the ledger's interim result to the judge. Like saving the ledger, this is throttled by
+// ledgerSaveFactor.
 func (c *collector) updateInterim() {
 	began := c.clock.Timestamp()
 	if !c.judge.NeedsLedger() || began.Before(c.nextInterim) || !c.lastInterim.IsZero() && !c.ledger.RecordedUntil(c.lastInterim) {
@@ -254,7 +259,7 @@ func (c *collector) excuseSendErrors(sendTimeout time.Duration) (end func()) {
 	c.view(func(a *accounting.Aggregator) {
 		c.round(observation.Request{Tallies: true})
 		a.Collect(false, c.judge.AddWindow)
-		c.judge.AddInterval(a.TakeSends()) // the fault is no excuse for these
+		c.judge.AddInterval(a.TakeSends()) // sends before the fault are not excused
 		c.judge.BeginFault()
 	})
 	return func() { c.view(func(*accounting.Aggregator) { c.judge.EndFault(c.clock.Elapsed() + sendTimeout) }) }

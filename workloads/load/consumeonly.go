@@ -10,9 +10,9 @@ import (
 	"rmqbench/workloads/load/internal/clock"
 )
 
-// A run without producers cannot derive its backlog from acknowledgements. It reads the ends of the queues instead:
-// once before the members start, and then at each lagInterval. The members handle no message before the load begins, so
-// that the backlog is drained during the phases.
+// A run without producers cannot derive its backlog from acknowledgements. The run reads the end offsets of the queues
+// instead: once before the members start, and then at each lagInterval. The members handle no message before the load
+// begins, so that the backlog is drained during the phases.
 
 // readsBacklog reports whether the backlog comes from the ends of the queues.
 func (co *coordinator) readsBacklog() bool {
@@ -32,7 +32,7 @@ func (co *coordinator) readBacklogs(ctx context.Context) error {
 			return i18n.Errorf("finding the backlog of consumer group %s: %w", g.name(), err)
 		}
 		for q, p := range positions {
-			if g.spec.Broadcast { // its members keep their own offsets
+			if g.spec.Broadcast { // the members of a broadcast group keep their own offsets
 				p.Committed = -1
 			}
 			if g.spec.FromLast && p.Committed < 0 && !co.clock.HasStart() {

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	startLead = 50 * time.Millisecond // pacers are in place before the first arrival
+	startLead = 50 * time.Millisecond // lets the pacers start before the first arrival
 	// longStartLead lets the members of a group rebalance, and remote generators learn the start.
 	longStartLead = 350 * time.Millisecond
 	phaseEndLead  = 10 * time.Millisecond // for remote generators to learn the end of an open-ended phase
@@ -179,7 +179,7 @@ func (co *coordinator) runActions(ctx context.Context) {
 
 // awaitSent ends each open-ended phase when all generators have used up their quotas, and returns when everything is sent.
 func (co *coordinator) awaitSent() {
-	// A command fails only if the load has stopped, or if a generator has died, which stops it.
+	// A command fails only if the load has stopped or a generator has died, and a dead generator stops the load.
 	ctx := co.clock.Context()
 	for i, p := range co.clock.Phases {
 		if p.OpenEnded() && co.generators.each(func(g *link) error { return g.AwaitQuota(ctx, i) }) == nil {
@@ -200,7 +200,7 @@ func (co *coordinator) endPhase(i int) {
 	_ = co.generators.each(func(g *link) error { return g.EndPhase(co.clock.Context(), end) }) // see awaitSent
 }
 
-// endLoadOnRequest implements Config.EndLoad. It begins with the last phase, so that no pacer enters a later one.
+// endLoadOnRequest implements Config.EndLoad. It ends the phases in reverse order, so that no pacer enters a later phase.
 func (co *coordinator) endLoadOnRequest() {
 	select {
 	case <-co.cfg.EndLoad.Done():
@@ -230,9 +230,9 @@ func (co *coordinator) awaitStop(ctx context.Context) {
 	}
 }
 
-// stopGenerators has the generators close their clients. They wait for outstanding results until those time out, or only
-// briefly after an abort. A run that a threshold stopped waits in full, or the connections that it closes would hide why
-// its sends fail.
+// stopGenerators tells the generators to close their clients. The generators wait for outstanding sends until these time
+// out, or only briefly after an abort. A run that a threshold stopped waits the full time, because errors from closed
+// connections would hide why its sends fail.
 func (co *coordinator) stopGenerators() {
 	grace := co.layout.MaxSendTimeout() + generator.CloseTimeout
 	if co.end.isAborted() && co.end.cause().Threshold == nil {
@@ -242,7 +242,7 @@ func (co *coordinator) stopGenerators() {
 	_ = co.generators.each(func(g *link) error { return g.Stop(context.Background(), grace) })
 }
 
-// conclude asks the target what has become of the remaining messages, and returns the result.
+// conclude queries the target for the state of the remaining messages, and returns the result.
 func (co *coordinator) conclude(ctx context.Context) *results.Run {
 	consumedAll := co.fetchFinalLag()
 	var outages []results.Outage

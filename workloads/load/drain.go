@@ -24,7 +24,8 @@ const (
 	delayTolerance     = 5 * time.Second // how late a delayed message may come without counting as lost
 	// unknownDelay stands for a delay that the run could not read. It is longer than any run.
 	unknownDelay = 365 * 24 * time.Hour
-	// maxDrainStep caps the time counted between two checks, so that a stall of the machine does not use up the drain.
+	// maxDrainStep caps the time counted between two checks, so that a stall of the machine does not use up the drain's
+	// time.
 	maxDrainStep = 10 * shortRound
 )
 
@@ -35,7 +36,7 @@ type drain struct {
 	waited    time.Duration
 
 	received     int64         // deliveries so far
-	lastDelivery time.Duration // when the last of them was noticed
+	lastDelivery time.Duration // when the last delivery was noticed
 }
 
 // deadLetterPoll limits reads of the dead letter queues to one at a time.
@@ -55,8 +56,9 @@ func (co *coordinator) drain() {
 	}
 }
 
-// checkDrain reports whether the drain is over: nothing has been pending for a while, or its time is up. If the ledger
-// cannot know what is pending, consumers must also be idle. It is called repeatedly once everything has been sent.
+// checkDrain reports whether the drain is over: nothing has been pending for a while, or the drain's time is up. If the
+// ledger cannot know what is pending, consumers must also be idle. checkDrain is called repeatedly once everything has
+// been sent.
 func (co *coordinator) checkDrain(d *drain) (at time.Duration, ok bool) {
 	l, st := co.collector.ledger.Progress()
 	d.observeDeliveries(l.Received, co.clock.Elapsed())
@@ -117,8 +119,8 @@ func (co *coordinator) maxHiddenTime(c *workloads.Consumer) (d time.Duration) {
 	return d + retries
 }
 
-// mayHaveLostCommits reports whether transaction commits or rollbacks may have been lost. They are sent
-// one-way, and a new master may lack them; the broker then checks these transactions like undecided ones.
+// mayHaveLostCommits reports whether transaction commits or rollbacks may have been lost. Both are sent one-way, and a
+// new master may not have received them. The broker then treats these transactions as undecided, and checks them.
 func (co *coordinator) mayHaveLostCommits() bool {
 	co.events.mu.Lock()
 	faulted := len(co.events.faults) > 0
@@ -136,10 +138,10 @@ func (co *coordinator) maxDelay(p *workloads.Producer) (d time.Duration) {
 	return max(d, time.Duration(after.UpperBound()*float64(time.Microsecond)))
 }
 
-// firstRetryLevel is the delay level of the first retry; each one after it has the next.
+// firstRetryLevel is the delay level of the first retry. Each further retry uses the next level.
 const firstRetryLevel = 3
 
-// retryDelays returns the sum of the delays of all retries of a failing message, and the longest of them.
+// retryDelays returns the sum of the delays of all retries of a failing message, and the longest of these delays.
 func (co *coordinator) retryDelays(c *workloads.Consumer) (total, longest time.Duration) {
 	if c.Fail.Share == 0 {
 		return 0, 0
@@ -160,14 +162,14 @@ func (co *coordinator) retryDelays(c *workloads.Consumer) (total, longest time.D
 	return total, longest
 }
 
-// mayHoldMessages reports whether the broker may still hold messages for a group at the end of the
-// run: delayed ones, retries, or messages that a member popped and did not acknowledge.
+// mayHoldMessages reports whether the broker may still hold messages for a group at the end of the run: delayed messages,
+// retries, or messages that a member popped and did not acknowledge.
 func (co *coordinator) mayHoldMessages(g *consumerGroup) bool {
 	c := g.spec
 	if co.layout.Pops(c) && co.clock.Since(g.hiddenUntil()) < delayTolerance {
 		return true
 	}
-	// A group that is behind fails on messages long after the end of the load.
+	// A group that is behind may fail on messages long after the end of the load, so retries may still be due.
 	if _, d := co.retryDelays(c); d > 0 && co.collector.ledger.AwaitsRetrySince(g.index, co.clock.Timestamp().Add(-d-delayTolerance)) {
 		return true
 	}
@@ -175,7 +177,7 @@ func (co *coordinator) mayHoldMessages(g *consumerGroup) bool {
 	return d > 0 && co.clock.Elapsed() < co.clock.LoadEnd()+d+delayTolerance
 }
 
-// hiddenUntil is accounting.Aggregator.HiddenUntil.
+// hiddenUntil returns accounting.Aggregator.HiddenUntil for the group.
 func (g *consumerGroup) hiddenUntil() (t time.Time) {
 	g.collector.view(func(a *accounting.Aggregator) { t = a.HiddenUntil(g.index) })
 	return t
@@ -194,8 +196,8 @@ func (co *coordinator) pollDeadLetters() {
 	}()
 }
 
-// readDeadLetters reads the dead letter queues of groups whose handlers fail. It returns which ones it could
-// not read completely; their missing messages do not count as lost.
+// readDeadLetters reads the dead letter queues of groups whose handlers fail. It returns, by group, whether the queue
+// could not be read completely. The missing messages of such a group do not count as lost.
 func (co *coordinator) readDeadLetters() (unread []bool) {
 	unread = make([]bool, len(co.plan.Consumers))
 	for g, c := range co.plan.Consumers {
@@ -227,7 +229,7 @@ func (co *coordinator) fetchFinalLag() (consumedAll []bool) {
 		return consumedAll
 	}
 	unread := co.readDeadLetters()
-	timeout := co.clock.Now().Add(co.layout.ScaleTimeout(commitTimeout)) // for all groups together
+	timeout := co.clock.Now().Add(co.layout.ScaleTimeout(commitTimeout)) // one deadline for all groups
 	for g, c := range co.plan.Consumers {
 		lag, err := co.awaitCommits(&c, timeout)
 		if err != nil {
@@ -269,14 +271,15 @@ func (co *coordinator) awaitCommits(c *workloads.Consumer, until time.Time) (lag
 	}
 }
 
-// wasIdle reports whether nothing was delivered at the end of the drain, although the group was ready for it.
+// wasIdle reports whether nothing was delivered at the end of the drain, although the group was ready to consume.
 func (co *coordinator) wasIdle(g *consumerGroup) (ready bool) {
 	end, processing := co.clock.StoppedAt(), random.NewDist(g.spec.Processing)
 	co.collector.view(func(a *accounting.Aggregator) { ready = a.ConsumingSince(g.index, end) <= end-idleAfter })
 	return ready && co.consumersIdle && processing.UpperBound()*max(1, g.spec.Slow.Factor) < float64(idleAfter.Microseconds())
 }
 
-// waitedInVain reports whether the group received nothing at the end of the drain, and nothing in the plan explains that.
+// waitedInVain reports whether the group received nothing at the end of the drain, and nothing in the plan explains the
+// silence.
 func (co *coordinator) waitedInVain(g *consumerGroup) bool {
 	if !co.wasIdle(g) || g.sharing.shared.Load() || co.mayHoldMessages(g) || g.spec.Fail.Share > 0 { // there may be dead letters
 		return false

@@ -20,7 +20,7 @@ type ending struct {
 	why   judge.Abort
 }
 
-// stop ends the load. why is zero if the run is complete. Only the first call counts.
+// stop ends the load. why is zero if the run is complete. Only the first call has an effect.
 func (n *ending) stop(why judge.Abort) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -30,10 +30,11 @@ func (n *ending) stop(why judge.Abort) {
 	}
 }
 
-// abort is stop for a cause other than a threshold.
+// abort stops the run for a cause other than a threshold.
 func (n *ending) abort(why i18n.Message) { n.stop(judge.Abort{Reason: why}) }
 
-// fail is abort for the loss of observations, which makes a run incomplete even after its drain.
+// fail is like abort, for lost observations. Unlike abort, it makes the run incomplete even if the
+// drain has already ended.
 func (n *ending) fail(why i18n.Message) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

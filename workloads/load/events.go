@@ -19,13 +19,13 @@ type eventLog struct {
 	mu      sync.Mutex
 	events  []results.Event
 	faults  []watchedFault // in the order in which they ended
-	notes   []i18n.Message // about the target, for the verdict; they leave the measurement valid
+	notes   []i18n.Message // findings about the target, for the verdict; the measurement stays valid
 	running sync.WaitGroup
 	done    atomic.Bool // all events of the plan are over
 }
 
-// runEvents starts each event at its time, in its own goroutine, so that a slow event does not delay the next.
-// Faults are started faultLead early, and so have a sequence of their own.
+// runEvents starts each event at its time, in its own goroutine, so that a slow event does not delay the next. Faults are
+// started faultLead early, so faults have a separate sequence.
 func (co *coordinator) runEvents(ctx context.Context) {
 	co.events.running.Go(func() { co.runSequence(ctx, true, faultLead) })
 	co.runSequence(ctx, false, 0)
@@ -46,7 +46,7 @@ func (co *coordinator) runSequence(ctx context.Context, ofFaults bool, lead time
 			if co.clock.IsStopped() || co.cfg.EndLoad.Err() != nil {
 				return
 			}
-			if at > co.clock.To(i) { // the phase has ended by its count
+			if at > co.clock.To(i) { // the phase ended early, because its messages were all sent
 				break
 			}
 			if co.clock.WaitUntil(at - lead) { // the end of a phase is announced ahead of time
@@ -92,8 +92,8 @@ func (co *coordinator) runEvent(at time.Duration, ev results.Event, do func() (i
 	ev.SetResult(text)
 	co.events.add(ev)
 	switch {
-	case ev.Failed && co.clock.IsStopped(): // it was only cut short by the end of the run
-	case ev.Failed, ev.What == "members": // churn is too frequent, and a fault reports its own steps
+	case ev.Failed && co.clock.IsStopped(): // the event was only interrupted by the end of the run
+	case ev.Failed, ev.What == "members": // churn is too frequent to announce, and a fault announces its own steps
 		co.announce(ev, text)
 	case ev.Rewind != nil:
 		co.announce(ev, rewindResult(ev.Rewind))
@@ -115,7 +115,7 @@ func (co *coordinator) groupOf(name string) *consumerGroup {
 func (co *coordinator) pauseGroup(at time.Duration, p *workloads.Pause) {
 	g := co.groupOf(p.Group)
 	pause := generator.Pause{Group: g.index, Until: at + p.For}
-	// The call fails only if the load has stopped, or if a generator has died, which stops it.
+	// The call fails only if the load has stopped or a generator has died, and a dead generator stops the load.
 	co.events.running.Go(func() {
 		_ = co.generators.each(func(l *link) error { return l.Pause(co.clock.Context(), pause) })
 	})
@@ -126,7 +126,7 @@ func (co *coordinator) pauseGroup(at time.Duration, p *workloads.Pause) {
 	co.announce(ev, i18n.Coded("live.paused", "consumes nothing for %s", p.For))
 }
 
-// expectRedelivery records a rebalance of all groups for each of their members, but at most limit.
+// expectRedelivery tells the ledger to expect rebalances in every group: one rebalance for each member, but at most limit.
 func (co *coordinator) expectRedelivery(limit int) {
 	co.collector.record(func(a *accounting.Aggregator) {
 		for _, g := range co.groups {
@@ -135,8 +135,9 @@ func (co *coordinator) expectRedelivery(limit int) {
 	})
 }
 
-// sampleLagPeak samples a group that may start to drain a backlog at a time of the run. It works in the background, so that
-// it delays no event: the group needs several round trips before it commits anything.
+// sampleLagPeak samples the lag of a group at the given time of the run, when the group may start to drain a backlog. The
+// sample is taken in the background, so that no event is delayed. The sample still sees the peak, because the group needs
+// several round trips before it commits anything.
 func (co *coordinator) sampleLagPeak(at time.Duration, c *workloads.Consumer) {
 	if co.admin.lag == nil || c.Broadcast || at > co.clock.LoadEnd() { // after the load, a backlog no longer grows
 		return

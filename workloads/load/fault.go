@@ -19,25 +19,25 @@ import (
 
 // FaultInjector injects the faults of a workload into the target's nodes.
 type FaultInjector interface {
-	// Roles returns the current roles of the nodes. With an error it returns those that are known.
+	// Roles returns the current roles of the nodes. With an error, it still returns the roles that are known.
 	Roles(ctx context.Context) (*profiles.Roles, error)
-	// Fault injects f into the node named f.Target, and returns once it has taken effect.
+	// Fault injects f into the node named f.Target, and returns once the fault has taken effect.
 	Fault(ctx context.Context, f faults.Fault) (Effect, error)
 }
 
 // Effect is a fault that has taken effect.
 type Effect struct {
 	At          time.Time
-	Uncertainty time.Duration // how long it took to inject, from At on
-	DeletedPod  bool          // it lasts until Kubernetes has replaced the pod, whatever duration it was given
+	Uncertainty time.Duration // how long the injection took, starting at At
+	DeletedPod  bool          // the fault lasts until Kubernetes has replaced the pod, regardless of its duration
 	// Over blocks until the fault has ended and the node is back.
 	Over func(context.Context) error
 	// Damage, if not nil, returns what the fault has done to the node's files.
 	Damage func() []i18n.Message
 }
 
-// qualify records what a fault damaged, and how it differed from what the workload asked for. lasted is the time until
-// Over returned.
+// qualify records what a fault damaged, and how the fault differed from what the workload asked for. lasted is the time
+// until Over returned.
 func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
 	if ef.Damage != nil {
 		f.AddNotes(ef.Damage()...)
@@ -68,7 +68,8 @@ const (
 	failoverReadyTimeout = time.Minute
 	faultPollInterval    = 50 * time.Millisecond
 	rolesPollInterval    = 250 * time.Millisecond // a query may take several connections
-	// maxUnstatedUncertainty is about the uncertainty of the probes, which the steps of a fault state anyway.
+	// maxUnstatedUncertainty is the longest injection time that gets no note. It is close to the uncertainty of the
+	// probes, which the steps of a fault state anyway.
 	maxUnstatedUncertainty = 10 * time.Millisecond
 )
 
@@ -100,7 +101,8 @@ func (co *coordinator) scheduleFault(ctx context.Context, at time.Duration, f *f
 	})
 }
 
-// recordFailedRecovery keeps for the verdict that a node did not start on its damaged data. The run goes on without it.
+// recordFailedRecovery notes for the verdict that a node did not start on its damaged data. The run continues without
+// the node.
 func (co *coordinator) recordFailedRecovery(ev results.Event, err error) i18n.Message {
 	finding := i18n.Coded("fault.recoveryFailed", "a node did not recover from %v", err)
 	co.announce(ev, i18n.Coded("live.staysDown", "a node did not start again"))
@@ -112,9 +114,9 @@ func (co *coordinator) recordFailedRecovery(ev results.Event, err error) i18n.Me
 
 var errTooLate = i18n.CodedErrorf("fault.tooLate", "the run ended before the fault was injected")
 
-// injectFault injects f at a time of the run and returns when the fault is over. Its effects are watched
-// for longer, in the background. Consumers may receive again what they had not committed, so the ledger is
-// told to expect that before and after the fault.
+// injectFault injects f at a time of the run and returns when the fault is over. The fault's effects are watched for
+// longer, in the background. Consumers may receive again what they had not committed, so the ledger is told to expect
+// redeliveries before and after the fault.
 func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target failover.Target, at time.Duration) error {
 	watch := co.faultMonitor.Watch(ctx, target, co.clock.Start.Add(at))
 	if !co.clock.WaitUntil(at) {
@@ -165,9 +167,9 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 	return err
 }
 
-// expectRedeliveryOnFailover tells the ledger to expect redeliveries whenever consumers find a new master,
-// or the old one after an outage. That master may lack some commits and does not know the members yet, so
-// queues are rebalanced until every member has registered.
+// expectRedeliveryOnFailover tells the ledger to expect redeliveries whenever consumers find a new master, or find the
+// old master again after an outage. That master may lack some commits and does not know the members yet, so queues are
+// rebalanced until every member has registered.
 func (co *coordinator) expectRedeliveryOnFailover(ctx context.Context, watch *failover.Watch) {
 	tick := time.NewTicker(faultPollInterval)
 	defer tick.Stop()
@@ -203,7 +205,7 @@ func mayHaveCaused(f *results.Fault, o *results.Outage) bool {
 	return f.Action != results.Died && f.AtMillis < o.EndMillis() && o.AtMillis <= f.AtMillis+f.ForMillis+recoveryQuietPeriod.Milliseconds()
 }
 
-// labelOutages gives each outage the last fault that may have caused it.
+// labelOutages gives each outage the last fault that may have caused the outage.
 func labelOutages(run *results.Run) {
 	for k := range run.Outages {
 		for i := range run.Faults {
@@ -219,7 +221,7 @@ func labelOutages(run *results.Run) {
 // watchedFault is the result of a fault whose observation has ended.
 type watchedFault struct {
 	results.Fault
-	acked []ledger.SequenceSet // messages that were acknowledged by then, by producer
+	acked []ledger.SequenceSet // messages that were acknowledged when the observation ended, by producer
 }
 
 func (d *eventLog) addFault(f results.Fault, acked []ledger.SequenceSet) {
@@ -260,7 +262,7 @@ func (co *coordinator) awaitInSyncSlave(ctx context.Context, a *failover.Target)
 
 // countInSyncByRoles is like failover.Monitor.CountInSyncSlaves, for a target without a driver.Prober.
 func (co *coordinator) countInSyncByRoles(ctx context.Context, a *failover.Target) (ready int, alone bool) {
-	roles, _ := co.cfg.Faults.Roles(ctx) // a replica of which nothing is known is not ready
+	roles, _ := co.cfg.Faults.Roles(ctx) // a replica whose role is unknown is not ready
 	for _, g := range roles.Groups {
 		for _, r := range g.Replicas {
 			if g.Name == a.Broker && r.InSync && r.Address != a.Address {
@@ -271,7 +273,7 @@ func (co *coordinator) countInSyncByRoles(ctx context.Context, a *failover.Targe
 	return ready, false
 }
 
-// chooseTarget chooses the node for a fault. Among several with the same role, the plan's seed decides.
+// chooseTarget chooses the node for a fault. If several nodes have the requested role, the plan's seed decides.
 func (co *coordinator) chooseTarget(ctx context.Context, f *faults.Fault) (failover.Target, error) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
@@ -289,7 +291,7 @@ func (co *coordinator) newFaultMonitor() *failover.Monitor {
 		OneWay: !slices.ContainsFunc(co.plan.Producers, func(p workloads.Producer) bool { return !p.OneWay }),
 	}
 	for _, t := range co.plan.Topics {
-		c.Topics = append(c.Topics, co.layout.Topics[t.Name].Names[max(1, t.Count)-1]) // created after the others of its count
+		c.Topics = append(c.Topics, co.layout.Topics[t.Name].Names[max(1, t.Count)-1]) // the last of a count is created last
 	}
 	for _, group := range co.plan.Consumers {
 		c.Groups = append(c.Groups, group.Name)

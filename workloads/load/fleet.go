@@ -12,13 +12,13 @@ import (
 	"rmqbench/workloads/load/internal/observation"
 )
 
-// reportTimeout is how long a round waits for generators. What comes later is part of a later round.
+// reportTimeout is how long a round waits for generators. A report that arrives later belongs to a later round.
 const reportTimeout = 250 * time.Millisecond
 
 // Generator is the coordinator's connection to a process that has called Serve for the run.
 type Generator struct {
 	Conn *rpc.Conn
-	Host string // the name of its pod or machine
+	Host string // the name of the generator's pod or machine
 }
 
 // fleet has the generators of a run, by index.
@@ -31,10 +31,10 @@ type link struct {
 	index     int
 	offset    clockOffset // before the load
 
-	// The collector's lock guards the rest.
+	// The collector's lock guards the fields below.
 	owed  chan reportResult   // the report that was requested and not taken yet, or nil
-	next  observation.Request // includes what rounds have asked for while it owed a report
-	final bool                // it has reported all of its observations
+	next  observation.Request // includes what rounds requested while the generator owed a report
+	final bool                // the generator has reported all of its observations
 	dead  bool
 }
 
@@ -52,8 +52,8 @@ func remoteFleet(generators []Generator) (f fleet) {
 
 func (f fleet) isRemote() bool { return f[0].Conn != nil }
 
-// CallAll calls f concurrently for all generators. It waits for all, and returns the error of the first that failed,
-// with its name.
+// CallAll calls f concurrently for all generators, and waits for all calls. It returns the error of the failed generator
+// with the lowest index, prefixed with the generator's index and host.
 func CallAll(generators []Generator, f func(index int, conn *rpc.Conn) error) error {
 	return remoteFleet(generators).each(func(g *link) error { return f(g.index, g.Conn) })
 }
@@ -69,7 +69,7 @@ func (f fleet) each(call func(*link) error) error {
 	return cmp.Or(errs...)
 }
 
-// gather is each for a command with a response. That of a generator that failed is zero.
+// gather is like each, for a command with a response. The response of a generator that failed is the zero value.
 func gather[Response any](f fleet, call func(*link) (Response, error)) ([]Response, error) {
 	responses := make([]Response, len(f))
 	return responses, f.each(func(g *link) (err error) {
@@ -78,7 +78,7 @@ func gather[Response any](f fleet, call func(*link) (Response, error)) ([]Respon
 	})
 }
 
-// blame names a remote generator in the error of a command, which may be nil.
+// blame adds the index and host of a remote generator to the error of a command. err may be nil.
 func (g *link) blame(err error) error {
 	if err == nil || g.Conn == nil {
 		return err
@@ -86,9 +86,9 @@ func (g *link) blame(err error) error {
 	return i18n.Errorf("generator %d (%s): %w", g.index, g.Host, err)
 }
 
-// pull fetches a report from each generator, and calls died for one that fails. It waits at most reportTimeout, and not at
-// all for a generator that still owes an earlier report. If such reports have arrived, it returns only those,
-// as stale.
+// pull fetches a report from each generator, and calls died for each generator that fails. It waits at most reportTimeout,
+// and does not wait for a generator that still owes an earlier report. If such earlier reports have arrived, pull returns
+// only these reports, and sets stale.
 func (f fleet) pull(request observation.Request, died func(*link, error)) (round []*observation.Report, stale bool) {
 	round = make([]*observation.Report, len(f))
 	take := func(g *link, r reportResult) {

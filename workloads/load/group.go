@@ -32,10 +32,10 @@ type consumerGroup struct {
 	spec    *workloads.Consumer
 	topics  *layout.TopicSet
 	sharing groupSharing
-	replay  *replay // that is being followed, or nil; the collector's lock guards it
+	replay  *replay // the rewind being followed, or nil; guarded by the collector's lock
 
 	changing lock // serializes membership changes and rewinds
-	want     int  // members that it should have
+	want     int  // number of members that the group should have
 
 	mu      sync.Mutex
 	members []*member // the oldest first
@@ -63,8 +63,8 @@ func (g *consumerGroup) size() int {
 	return len(g.members)
 }
 
-// start starts the initial members concurrently. An orderly member that came first would lock all queues, and
-// could keep them for a minute.
+// start starts the initial members concurrently. An orderly member that started before the others would lock all
+// queues, and could hold the locks for a minute.
 func (g *consumerGroup) start(ctx context.Context) error {
 	g.want = g.layout.MembersAtStart(g.spec)
 	errs := make([]error, g.want)
@@ -76,14 +76,14 @@ func (g *consumerGroup) start(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// setMembers resizes the group to n members, waits until the new ones own their queues, and describes the change.
+// setMembers resizes the group to n members, waits until the new members own their queues, and describes the change.
 func (g *consumerGroup) setMembers(ctx context.Context, n int) (i18n.Message, error) {
 	text, joined, err := g.resize(ctx, n)
 	return g.awaitJoined(ctx, text, joined, err)
 }
 
-// awaitJoined completes a membership change, whose result is text and err, by waiting until the new members own
-// their queues. It is not an error if the run ends first.
+// awaitJoined completes a membership change by waiting until the new members own their queues. text and err are the
+// result of the change so far. If the run ends first, awaitJoined returns no error.
 func (g *consumerGroup) awaitJoined(ctx context.Context, text i18n.Message, joined []*member, err error) (i18n.Message, error) {
 	if err == nil {
 		err = g.awaitReady(ctx, joined)
@@ -94,7 +94,7 @@ func (g *consumerGroup) awaitJoined(ctx context.Context, text i18n.Message, join
 	return text, err
 }
 
-// resize starts or closes members. It returns the new ones without waiting for their queues, because client-go
+// resize starts or closes members. It returns the new members without waiting for their queues, because client-go
 // may take a minute to reassign a queue and the next change must not be late.
 func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, joined []*member, err error) {
 	g.changing.Lock()
@@ -106,7 +106,7 @@ func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, j
 	g.want = n
 	var uncommitted i18n.Message
 	for g.size() > n {
-		g.announceSize(g.size() - 1) // the others consume until it is their turn
+		g.announceSize(g.size() - 1) // the other members keep consuming until they are closed
 		g.mu.Lock()
 		m := g.members[len(g.members)-1]
 		g.mu.Unlock()
@@ -137,7 +137,7 @@ func (g *consumerGroup) describeCommitFailure(m *member, err error) i18n.Message
 
 var errRunEnded = i18n.CodedErrorf("member.notJoined", "the run ended before the member had joined")
 
-// join starts one member, without waiting until it owns queues. together is that of driver.ConsumerConfig.
+// join starts one member, without waiting until it owns queues. For together, see driver.ConsumerConfig.Together.
 func (g *consumerGroup) join(ctx context.Context, together int) (*member, error) {
 	m := g.newMember(together)
 	if err := m.host.blame(m.host.Join(ctx, m.Member)); err != nil {
@@ -199,7 +199,8 @@ func (g *consumerGroup) leave(m *member) error {
 	return nil
 }
 
-// awaitReady waits until members own their queues. Its error includes those that clients had meanwhile.
+// awaitReady waits until members own their queues. The returned error includes the errors that clients had during
+// the wait.
 func (g *consumerGroup) awaitReady(ctx context.Context, members []*member) error {
 	began := g.clock.Now()
 	err := g.generators.each(func(host *link) error {
@@ -224,7 +225,7 @@ func (g *consumerGroup) awaitReady(ctx context.Context, members []*member) error
 	return err
 }
 
-// replace is replaceOldest, followed by the wait for the new member's queues.
+// replace calls replaceOldest, and then waits until the new member owns its queues.
 func (g *consumerGroup) replace(ctx context.Context, d time.Duration) (i18n.Message, error) {
 	text, joined, err := g.replaceOldest(ctx, d)
 	return g.awaitJoined(ctx, text, joined, err)
@@ -254,8 +255,8 @@ func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (tex
 		And(g.describeCommitFailure(m, left)), []*member{n}, nil
 }
 
-// removeOldest closes the oldest member and returns it, nil if there is none. After an error the
-// member is gone as well, but may not have committed.
+// removeOldest closes and returns the oldest member, or nil if the group is empty. After an error the member is
+// removed too, but may not have committed.
 func (g *consumerGroup) removeOldest() (m *member, err error) {
 	g.changing.Lock()
 	defer g.changing.Unlock()

@@ -10,12 +10,14 @@ import (
 )
 
 // A group gives each message to one member, so whatever a run consumes is lost to the group's other users. A group is
-// therefore guarded, unless the run has created it, the user has named it in Config.SharedGroups, or it broadcasts.
+// therefore guarded, unless the run created the group, the user named the group in Config.SharedGroups, or the group
+// broadcasts.
 //
-// The invariant of a guarded group is that its offsets pass only messages that the generator's handleGuarded has accepted:
+// The invariant of a guarded group is that its offsets advance only past messages that the generator's handleGuarded has
+// accepted:
 //   - Drivers acknowledge a message only after its handler has returned, and never after driver.ErrDeclined.
-//   - Brokers move a group past the messages that its filter excludes, so its members subscribe without a filter.
-//   - Its offsets are never reset, not even for `from: last`.
+//   - Brokers move a group past the messages that the group's filter excludes, so the members subscribe without a filter.
+//   - The group's offsets are never reset, not even for `from: last`.
 //
 // POP moves the offset before the handler sees the message; see restorePopped. The checks before the load, in
 // clientonly.go, only serve to fail early.
@@ -23,7 +25,7 @@ import (
 // ErrGroupInUse is wrapped by the error of a run that does not start because it would take messages from others.
 var ErrGroupInUse = i18n.Errorf("rmqbench would take messages that are meant for others")
 
-// isGuarded reports whether the run must leave the messages of others in this group.
+// isGuarded reports whether the run must not consume foreign messages in this group.
 func (g *consumerGroup) isGuarded() bool { return !g.sharing.consumable && !g.spec.Broadcast }
 
 // checkGuardable refuses a guarded group with an SQL filter, which only a broker can apply.
@@ -61,9 +63,9 @@ func (co *coordinator) describeDeclined(d *observation.Declined) i18n.Message {
 		g.layout.InvisibleTime(g.spec), g.name(), d.Topic, since))
 }
 
-// restorePopped moves the guarded groups that pop back to their first foreign messages, if the run may have met any.
-// A broker commits past a message when it is popped, and redelivers it through a retry topic that only POP consumers
-// read. An application that pulls would never get it.
+// restorePopped moves each guarded POP group back to its first foreign message, in case the run has popped foreign
+// messages. A broker commits past a message when the message is popped, and redelivers it through a retry topic that only
+// POP consumers read. An application that pulls would never get that message.
 func (co *coordinator) restorePopped() error {
 	return co.eachGroup(func(g *consumerGroup) error {
 		if g.sharing.popStart == nil || g.started == 0 {

@@ -18,7 +18,7 @@ import (
 type liveLog struct {
 	mu              sync.Mutex
 	events          []results.LiveEvent
-	faults          []*liveFault // those that are being watched
+	faults          []*liveFault // the faults that are being watched
 	nodes, reported []results.NodeState
 }
 
@@ -121,7 +121,7 @@ func (l *liveLog) take() (events []results.LiveEvent, nodes []results.NodeState)
 	return events, nodes
 }
 
-// The nodes are polled often only while a fault is watched, because each poll connects to several of them.
+// The nodes are polled often only while a fault is watched, because each poll connects to several nodes.
 const (
 	nodePollInterval = 500 * time.Millisecond
 	nodeIdleInterval = 5 * time.Second

@@ -5,13 +5,13 @@
 //	            └────────── events, faults, broker samples ──────────↗
 //
 // This package is the coordinator. It decides everything that happens once: the set-up, events, faults, the end of phases
-// and of the drain. It computes no number and has no clients. A local run has one generator in the same process, behind
+// and of the drain. It computes no metric and has no clients. A local run has one generator in the same process, behind
 // the interface that remote generators have. All times are in the coordinator's clock.
 //
-// In a group that the run has not created, it consumes only its own messages; guard.go describes how.
+// In a group that the run has not created, the run consumes only its own messages; guard.go describes how.
 //
 // Concurrency: events, churn and faults run in goroutines of their own, and reach the accounting through the collector.
-// The summary is computed after all of them have ended.
+// The summary is computed after all these goroutines have ended.
 package load
 
 import (
@@ -37,13 +37,13 @@ import (
 type Config struct {
 	Plan   *workloads.Plan
 	Driver driver.Driver
-	Admin  driver.Admin // may be nil; see there for what a run then does without
+	Admin  driver.Admin // may be nil; driver.Admin says which features a run then lacks
 
-	// RunID names the run. It is part of the identity of every message and, with
-	// Isolate, of the names of topics and groups.
+	// RunID names the run. The ID is part of the identity of every message and, with Isolate, of the names of topics and
+	// groups.
 	RunID string
-	// Isolate is for a shared cluster: topics and groups get run-specific names, and those that the run created
-	// are deleted at its end.
+	// Isolate is for a shared cluster: topics and groups get run-specific names, and the topics and groups that the run
+	// created are deleted when the run ends.
 	Isolate bool
 	// Namespace, if not empty, is put before the names of topics and groups; see InNamespace.
 	Namespace string
@@ -51,32 +51,33 @@ type Config struct {
 	ClientOnly bool
 	// SharedGroups has the plan's names of the existing groups in which the run may consume the messages of others.
 	SharedGroups []string
-	// EarlierRuns has the RunID of each run whose unconsumed messages this one may consume in any group.
+	// EarlierRuns has the RunID of each run whose unconsumed messages this run may consume in any group.
 	EarlierRuns []string
-	// Confirm is called before any client starts, if the run will send to topics that it has not created. It gets their
-	// names on the target, and whether the run is unable to check its groups for members and backlogs. Its error ends
-	// the run. It may be nil if the target has no other users.
+	// Confirm is called before any client starts, if the run will send to topics that it has not created. topics are the
+	// names of these topics on the target. blind is true if the run cannot check its groups for members and backlogs. An
+	// error from Confirm ends the run. Confirm may be nil if the target has no other users.
 	Confirm func(ctx context.Context, topics []string, blind bool) error
 	// Preflight checks the producers and consumers before they start. It may be nil.
 	Preflight driver.Preflight
 
 	// Proxied says that the load goes through proxies, which accept only messages of a topic's type.
 	Proxied bool
-	// DiscardsCommits says that these proxies discard commits, so that each transaction ends at the broker's check.
+	// DiscardsCommits says that the proxies discard commits, so that each transaction ends at the broker's check.
 	DiscardsCommits bool
 
-	// AbortAfter stops the run when most sends have failed for this long outside planned faults. 0 never does.
+	// AbortAfter stops the run when most sends have failed for this long outside planned faults. Zero disables this check.
 	AbortAfter time.Duration
 
 	// EndLoad, if not nil, ends all phases before the drain when it is canceled. The run is complete nevertheless.
 	EndLoad context.Context
 
-	// Broker has the effective broker settings, by Java's names. Missing ones have their default, and empty ones are unknown.
+	// Broker has the effective broker settings, by Java's names. A missing setting has its default value, and a setting with
+	// an empty value is unknown.
 	Broker map[string]string
 	// External says that the run has not started the target, which may have other users and another clock than this machine.
 	External bool
 
-	// Generators, if there are any, make the load, and Run coordinates them. Driver then starts no clients.
+	// Generators, if not empty, generate the load, and Run coordinates them. Driver then starts no clients.
 	Generators []Generator
 	// Shard is the part of the load that Serve generates. It is zero for Run.
 	Shard Shard
@@ -87,26 +88,27 @@ type Config struct {
 	Progress func(results.Snapshot) // called by the collector once an interval; may be nil
 	Nodes    func() []profiles.Node // the current nodes, whose PIDs are monitored; may be nil
 	Faults   FaultInjector          // nil: fault events fail
-	Exits    <-chan profiles.Exit   // nodes that died; the first one ends the run as incomplete
+	Exits    <-chan profiles.Exit   // nodes that died; the first exit ends the run as incomplete
 	Log      *slog.Logger           // nil: slog.Default()
 	Clock    Clock                  // nil: the real clock
 
 	// ShowErrors is called once a second for each kind of error that clients had, failed sends included. It may be nil.
 	ShowErrors func(i18n.Message)
 
-	// Measuring is called when the warm-up is over, with a context that ends when the load stops. It may be nil, and
+	// Measuring is called when the warm-up is over, with a context that ends when the load stops. Measuring may be nil, and
 	// must not block.
 	Measuring func(context.Context)
 
-	// Sampler observes the nodes for the diagnosis, and Notice gets what the routes show before the load. Both may be nil.
+	// Sampler observes the nodes for the diagnosis, and Notice receives the findings about the routes before the load. Both
+	// may be nil.
 	Sampler Sampler
 	Notice  func(i18n.Message)
 
 	// NodeStates queries the state of the nodes, for the timeline. It may be nil.
 	NodeStates func(context.Context) []results.NodeState
 
-	// CompileSQL compiles an SQL92 expression. Without it the run cannot tell which
-	// messages a group with an SQL filter should receive, nor which it lost.
+	// CompileSQL compiles an SQL92 expression. If CompileSQL is nil, the run cannot tell which messages a group with an SQL
+	// filter should receive, and so cannot detect lost messages in that group.
 	CompileSQL func(expression string) (driver.Selector, error)
 }
 
@@ -116,11 +118,11 @@ type Shard struct{ Index, Of int }
 // Clock is a run's source of time.
 type Clock = clock.Clock
 
-// Run executes the plan and returns what it measured. The caller fills in the run's ID, tool, workload,
-// profile, driver and environment. Run returns an error only if the run could not start, for example because
-// Admin lacks an interface that the plan needs.
+// Run executes the plan and returns what it measured. The caller fills in the run's ID, tool, workload, profile, driver and
+// environment. Run returns an error only if the run could not start, for example because Admin lacks an interface that the
+// plan needs.
 //
-// Run ends early when ctx ends, a node dies, the sink fails or a threshold stops it. The status is then "incomplete",
+// Run ends early when ctx ends, a node dies, the sink fails or a threshold stops the run. The status is then "incomplete",
 // and the result has what was measured until then. All goroutines have ended when Run returns.
 func Run(ctx context.Context, cfg Config) (*results.Run, error) {
 	l, err := cfg.complete()
@@ -139,11 +141,11 @@ func Run(ctx context.Context, cfg Config) (*results.Run, error) {
 	return newCoordinator(cfg, l, generators).run(ctx)
 }
 
-// Serve makes this process one of the generators of a run. It returns at once, and from then on does what the
-// coordinator's Run asks for over conn. cfg is the coordinator's, with Shard and a Driver of its own, and without
-// Admin, Preflight, ShowErrors, and what concerns nodes, faults and results.
+// Serve makes this process one of the generators of a run. It returns at once, and from then on does what the coordinator's
+// Run asks for over conn. cfg must match the coordinator's Config, but have a Shard and its own Driver. Serve does not use
+// Admin, Preflight, ShowErrors, or the fields for nodes, faults and results.
 //
-// The caller must call stop once Run has returned or conn has ended, before it closes the driver or serves another run.
+// The caller must call stop once Run has returned or conn has ended, and before closing the driver or serving another run.
 // stop ends the load if necessary, and returns when all clients are closed.
 func Serve(conn *rpc.Conn, cfg Config) (stop func(), err error) {
 	l, err := cfg.complete()
@@ -183,11 +185,11 @@ func (c *Config) newGenerator(l *layout.Layout) *generator.Generator {
 // InNamespace returns the name of a topic or group as the clients of a namespace use it.
 func InNamespace(namespace, name string) string { return layout.InNamespace(namespace, name) }
 
-// OwnName returns the name under which an isolated run creates a topic or group of its plan. It ends with runID.
+// OwnName returns the name under which an isolated run creates a topic or group of its plan. The name ends with runID.
 func OwnName(namespace, name, runID string) string { return layout.OwnName(namespace, name, runID) }
 
-// Sink writes measurements during the run, so that they survive if the generator dies. The coordinator calls it from one
-// goroutine, about once an interval. An error ends the run as incomplete.
+// Sink writes measurements during the run, so that the measurements survive if the generator dies. The coordinator calls a
+// Sink from one goroutine, about once an interval. An error ends the run as incomplete.
 type Sink interface {
 	// Point appends one line to the timeline.
 	Point(p results.Point) error

@@ -1,7 +1,7 @@
 package load
 
-// lock is a mutex whose holder may wait for time to pass. A goroutine that waits for a sync.Mutex would keep the virtual
-// time of testing/synctest from advancing.
+// lock is a mutex that may be held while sleeping. A goroutine that waits for a sync.Mutex would keep the virtual time
+// of testing/synctest from advancing.
 type lock chan struct{}
 
 func newLock() lock { return make(lock, 1) }

@@ -16,9 +16,10 @@ const (
 	ledgerSaveFactor   = 20              // saving takes at most 1/20 of the time
 )
 
-// output writes the results of a run as they come. The first error ends the run. It is for one goroutine at a time.
+// output writes the results of a run as they come. The first error ends the run. An output is not safe for
+// concurrent use.
 type output struct {
-	sink       Sink // see Config for these three, which are optional
+	sink       Sink // sink, progress and ledgerPath are optional; see Config
 	progress   func(results.Snapshot)
 	ledgerPath string
 

@@ -10,9 +10,10 @@ import (
 	"rmqbench/workloads/load/internal/layout"
 )
 
-// PossibleMetrics lists the metrics that a run of the plan can have, without their values. It includes those
-// that depend on events, such as a node that died or a group that never caught up. Of all possible brokers and
-// percentiles, it includes those in the metric name wanted.
+// PossibleMetrics lists the metrics that a run of the plan can have, without their values. It includes metrics
+// that depend on events, such as a node that died or a group that never caught up. Any broker and any
+// percentile is possible, so the list adds only the broker and the percentile that the metric name wanted
+// contains.
 func PossibleMetrics(plan *workloads.Plan, wanted string) (all []results.Metric) {
 	percentiles := strings.Fields(results.PercentileIn(wanted))
 	_, atBroker, _ := strings.Cut(wanted, "@")
@@ -63,7 +64,7 @@ func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
 		case d.Scope == results.OfPhase:
 			all = append(all, p.Name+".")
 		default:
-			if len(p.Arrivals) > 0 || !p.Drain && d.Has(results.Volume) { // sends of earlier phases may complete in it
+			if len(p.Arrivals) > 0 || !p.Drain && d.Has(results.Volume) { // sends of earlier phases may complete in this phase
 				add(p.Name, results.OpSend, producers)
 			}
 			add(p.Name, results.OpReply, producers)
@@ -82,8 +83,8 @@ func Workload(p *workloads.Plan, set []string) results.Workload {
 	}
 }
 
-// Planned returns the phases of a load that has not begun. They are written before the run,
-// so that the results have them even if the generator is killed.
+// Planned returns the phases of a load that has not begun. These phases are written before the run, so that
+// the results list them even if the generator is killed.
 func Planned(plan *workloads.Plan) (all []results.Phase) {
 	for i := range plan.Phases {
 		p := &plan.Phases[i]

@@ -59,7 +59,7 @@ func (s *samplers) take() results.Point {
 }
 
 const (
-	// Replication lag is sampled at irregular times, so as not to be in step with the load: most messages are
+	// Replication lag is sampled at irregular times, so that the samples do not synchronize with the load: most messages are
 	// replicated in under a millisecond. These are the mean intervals; see replicaInterval.
 	fastReplicaInterval = 50 * time.Millisecond
 	slowReplicaInterval = time.Second
@@ -94,7 +94,8 @@ type replication struct {
 }
 
 // replicaInterval returns the mean time between two samples of a run. The fast rate costs a Java master a few percent of its
-// CPU time, so an external cluster gets it only for a threshold. The rate must not depend on the lag, which would bias the percentiles.
+// CPU time, so an external cluster is sampled at the fast rate only if a threshold refers to replication. The rate must not
+// depend on the lag, which would bias the percentiles.
 func replicaInterval(plan *workloads.Plan, external bool) time.Duration {
 	isReplication := func(t workloads.Threshold) bool { return strings.HasPrefix(t.Metric, "replication.") }
 	if external && !slices.ContainsFunc(plan.Thresholds, isReplication) {
@@ -186,11 +187,11 @@ const (
 	lagInterval  = time.Second
 	lagTimeout   = 2 * time.Second
 	unknownLag   = -1
-	maxQueueLags = 1024 // of a group, in the timeline
+	maxQueueLags = 1024 // limit on a group's per-queue lags in the timeline
 )
 
-// lagPoller samples the lag of each consumer group once a second, or less often if there are thousands of queues. A
-// backlog can be drained between two of these samples, so events that start a drain add one at the peak.
+// lagPoller samples the lag of each consumer group once a second, or less often if there are thousands of queues. A backlog
+// can be drained between two of these samples, so events that start a drain add a sample at the peak.
 type lagPoller struct {
 	reader  driver.LagReader // may be nil
 	layout  *layout.Layout
@@ -226,12 +227,12 @@ func (l *lagPoller) run(ctx context.Context) {
 	}
 }
 
-// poll queries all groups concurrently, so that a slow response delays no other.
+// poll queries all groups concurrently, so that a slow response delays no other group.
 func (l *lagPoller) poll(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, c := range l.layout.Plan.Consumers {
 		if c.Broadcast {
-			continue // its members keep their own offsets
+			continue // the members of a broadcast group keep their own offsets
 		}
 		all.Go(func() {
 			n := l.query(ctx, &c)
@@ -269,7 +270,7 @@ func (l *lagPoller) query(ctx context.Context, c *workloads.Consumer) int64 {
 	return n
 }
 
-// take returns each group's last periodic sample, or its peak since the last call if that is higher.
+// take returns each group's last periodic sample, or its peak since the last call if the peak is higher.
 func (l *lagPoller) take() map[string]int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

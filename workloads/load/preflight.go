@@ -11,11 +11,11 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// maxChecks bounds the checks before the load that run at a time.
+// maxChecks bounds how many checks before the load run concurrently.
 const maxChecks = 16
 
-// topicsToCheck returns the names of a plan's topic on the target. Of topics that the run has created alike, the
-// first stands for all.
+// topicsToCheck returns the names of a plan's topic on the target. The run creates all topics of a count
+// identically, so only the first is checked, except in client-only mode.
 func (co *coordinator) topicsToCheck(name string) []string {
 	all := co.layout.Topics[name].Names
 	if !co.cfg.ClientOnly {
@@ -59,7 +59,8 @@ func (co *coordinator) preflight(ctx context.Context) error {
 	return checks.Wait()
 }
 
-// checkBrokers rejects a threshold on a broker that has none of the run's topics, if the target can tell.
+// checkBrokers rejects a threshold on a broker that has none of the run's topics, if the admin client can list a
+// topic's brokers.
 func (co *coordinator) checkBrokers(ctx context.Context) error {
 	if co.admin.brokers == nil || !slices.ContainsFunc(co.plan.Thresholds, func(t workloads.Threshold) bool { return t.Broker != "" }) {
 		return nil

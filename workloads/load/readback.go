@@ -19,13 +19,13 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// After a run with faults, outages or changes of the route, its topics are read back once, from the current masters. A message that was acknowledged
-// before the end of a fault, and is in no queue any more, is missing, even if it was consumed: brokers that replicate
-// too late can lose messages that they have already delivered. A message that was received and is in no queue has
-// disappeared, whether or not it was acknowledged.
+// After a run with faults, outages or changes of the route, the run's topics are read back once, from the current masters. A
+// message that was acknowledged before the end of a fault, and is in no queue any more, is missing, even if the message was
+// consumed: brokers that replicate too late can lose messages that they have already delivered. A message that was received
+// and is in no queue has disappeared, whether or not it was acknowledged.
 //
-// Reading back loads the target and takes time, so any other run does it only if a
-// threshold asks for it, or if an offset conflict shows that a log was rewritten.
+// Reading back loads the target and takes time, so any other run reads back only if a threshold refers to disappeared
+// messages, or if an offset conflict shows that a log was rewritten.
 
 const (
 	readBackTimeout    = time.Minute
@@ -34,8 +34,8 @@ const (
 
 var errExpired = i18n.Errorf("retention has deleted messages of this run")
 
-// readBack finds the messages that have disappeared, and those that are missing after the
-// faults and outages, which it adds to the one that lost them. It ends when ctx does, and returns why the
+// readBack finds the messages that have disappeared, and the messages that are missing after faults and outages. Each
+// missing message is attributed to the fault or outage that lost it. readBack stops when ctx ends. The error says why the
 // topics could not be read.
 func (co *coordinator) readBack(ctx context.Context, outages []results.Outage) error {
 	co.events.mu.Lock()
@@ -63,7 +63,8 @@ func (co *coordinator) readBack(ctx context.Context, outages []results.Outage) e
 			co.chargeOutage(ctx, unplanned[0], found)
 		}
 	}
-	// In order of their end, so that a short fault within a long one is blamed for what was missing at its end.
+	// The faults are in the order of their ends, so a short fault within a long fault is blamed for what was missing when
+	// the short fault ended.
 	for i := range co.events.faults {
 		f := &co.events.faults[i]
 		chargeOutages(f.AtMillis)
@@ -74,7 +75,7 @@ func (co *coordinator) readBack(ctx context.Context, outages []results.Outage) e
 			f.AddNotes(i18n.Coded("readBack.notOffered",
 				"the topics cannot be read again, so a missing message is noticed only if it never arrives, and then counts as lost"))
 		}
-		for p := range found { // none after an error
+		for p := range found { // found is empty after an error
 			co.recordMissing(ctx, f, p, &found[p])
 		}
 		if f.MissingCount > 0 {
@@ -108,9 +109,9 @@ func (co *coordinator) checksDisappeared() bool {
 	return slices.ContainsFunc(co.plan.Thresholds, func(t workloads.Threshold) bool { return !t.Default && t.Metric == results.KindDisappeared })
 }
 
-// readOffsetRanges tells the ledger which offsets the queues of a group still have. It returns
-// errExpired if retention has deleted one that the group received. After a corruption it does nothing, because
-// retention would become the excuse for what that has destroyed.
+// readOffsetRanges tells the ledger which offsets the queues of a group still have. It returns errExpired if retention has
+// deleted an offset that the group received. It does nothing if the plan has a corrupt fault, because messages that the
+// corruption destroyed would be attributed to retention.
 func (co *coordinator) readOffsetRanges(ctx context.Context, group int) error {
 	if co.plan.HasFault(faults.Corrupt) {
 		return nil
@@ -122,8 +123,8 @@ func (co *coordinator) readOffsetRanges(ctx context.Context, group int) error {
 	return err
 }
 
-// readOffsetRangesForSkips calls readOffsetRanges for the groups that may have skipped offsets. Without
-// a response, their skips count as having no cause.
+// readOffsetRangesForSkips calls readOffsetRanges for the groups that may have skipped offsets. If the query fails, the
+// group's skips count as unexplained.
 func (co *coordinator) readOffsetRangesForSkips(ctx context.Context) {
 	if co.end.isAborted() || co.nodeDeath != nil || co.admin.positions == nil {
 		return
@@ -148,7 +149,8 @@ func (co *coordinator) readStored(ctx context.Context) ([]ledger.SequenceSet, er
 	if co.admin.topics == nil {
 		return nil, errNoTopicReader
 	}
-	if len(co.route.masters) < len(co.route.last) && len(co.events.faults) == 0 { // all of its messages would seem to be missing
+	// Without this check, all messages of an absent broker would appear to be missing.
+	if len(co.route.masters) < len(co.route.last) && len(co.events.faults) == 0 {
 		return nil, i18n.Errorf("a broker has not returned to the route")
 	}
 	total, _ := co.collector.ledger.Progress()
@@ -185,8 +187,8 @@ func (co *coordinator) readStored(ctx context.Context) ([]ledger.SequenceSet, er
 	return found, nil
 }
 
-// recordMissing records the messages of a producer that were acknowledged by the end of the fault and are not in found.
-// It adds them to found, so that later faults are not blamed for them as well.
+// recordMissing records the messages of a producer that were acknowledged by the end of the fault and are not in found. It
+// adds these messages to found, so that later faults are not blamed for them as well.
 func (co *coordinator) recordMissing(ctx context.Context, f *watchedFault, producer int, found *ledger.SequenceSet) {
 	if !co.storesDirectly(producer) {
 		return
@@ -221,7 +223,8 @@ func (co *coordinator) groupOfProducer(producer int) *workloads.Producer {
 func (co *coordinator) locateMissing(ctx context.Context, producer int, seq int64) results.Missing {
 	m := co.collector.ledger.Locate(producer, seq)
 	sender := co.generators[producer/co.layout.Producers()]
-	if at, _ := sender.Locate(ctx, generator.MessageID{Producer: producer, Sequence: seq}); at != nil { // else the ledger's location stays
+	// If the generator does not know the location, the ledger's location is kept.
+	if at, _ := sender.Locate(ctx, generator.MessageID{Producer: producer, Sequence: seq}); at != nil {
 		m.Broker, m.Queue, m.Offset = at.Queue.Broker, int(at.Queue.ID), at.Offset
 		if co.layout.Topics[co.groupOfProducer(producer).Topic].Count > 0 {
 			m.TopicIndex = &at.TopicIndex

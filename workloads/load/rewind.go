@@ -89,12 +89,12 @@ func (co *coordinator) rewindTarget(r *workloads.Rewind, at time.Duration) (driv
 	return driver.Place{At: co.clock.Start.Add(at - r.Back + co.targetClock.ahead)}, i18n.Coded("rewind.earlier", "%s earlier", r.Back)
 }
 
-// isExactRewind reports whether a queue was set to exactly the right offset. For a time, that is
-// the first message that was stored at that time or later.
+// isExactRewind reports whether a queue was set to exactly the right offset. For a rewind to a time, the right
+// offset is that of the first message stored at that time or later.
 func (co *coordinator) isExactRewind(ctx context.Context, topic string, q driver.Queue, to driver.Place, offset int64, p driver.Position) (bool, error) {
 	switch {
 	case to.At.IsZero() && to.Offset < 0:
-		return offset >= p.Max, nil // messages may have come meanwhile
+		return offset >= p.Max, nil // messages may have arrived since the query
 	case to.At.IsZero():
 		return offset == min(max(to.Offset, p.Min), max(p.Max, offset)), nil
 	}

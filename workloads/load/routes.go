@@ -16,13 +16,13 @@ import (
 const (
 	routePollInterval = 250 * time.Millisecond
 	routeTimeout      = 2 * time.Second
-	maxRouteEvents    = 1000 // in run.json; the timeline has all
+	maxRouteEvents    = 1000 // limit for run.json; the timeline has all route events
 )
 
-// routeState is what watchRoute has seen. Others may read it once that has returned.
+// routeState is what watchRoute has seen. Other goroutines may read the state after watchRoute has returned.
 type routeState struct {
 	masters map[string]string // by broker, as in the latest route
-	last    map[string]string // also of the brokers that have left it
+	last    map[string]string // like masters, but also keeps the brokers that have left the route
 	changes int
 }
 
@@ -57,7 +57,8 @@ func (co *coordinator) watchRoute(ctx context.Context) {
 	}
 }
 
-// announceRoute records that a broker, which had a master at last, now has one at master. Either may be empty.
+// announceRoute records a change of a broker's master. last is the address of the last known master, and
+// master is the current address. Either may be empty.
 func (co *coordinator) announceRoute(at time.Duration, broker, last, master string) {
 	ev := results.Event{AtMillis: at.Milliseconds(), What: "route", Target: broker}
 	live := results.LiveEvent{AtMillis: ev.AtMillis, Kind: results.LiveRoute, Subject: broker}

@@ -25,18 +25,19 @@ const (
 	cleanupQueueStep  = 5 * time.Millisecond
 	registerTimeout   = 40 * time.Second
 	setupPollInterval = 100 * time.Millisecond
-	// cleanupConcurrency bounds the deletions in flight. refbroker saves its table of topics once for those that wait.
+	// cleanupConcurrency bounds the deletions in flight. refbroker saves its topic table once for all deletions that
+	// are waiting.
 	cleanupConcurrency = 128
-	// topicSyncTimeout is how long a slave may take to copy new topics. Java's do so once a minute at worst.
+	// topicSyncTimeout is how long a slave may take to copy new topics. Java slaves copy topics once a minute at worst.
 	topicSyncTimeout = 2 * time.Minute
-	// maxFailedQueries is how many requests in a row a slave may fail before it is taken to be down.
+	// maxFailedQueries is how many requests in a row a slave may fail before the slave is considered down.
 	maxFailedQueries = 3
 )
 
 // createdResources lists the topics and groups that this run has created on the target.
 type createdResources struct{ topics, groups []string }
 
-// setupUnlessStopped is setup, which ends early if watchSetup finds a reason.
+// setupUnlessStopped calls setup, and cancels it if watchSetup returns an error.
 func (co *coordinator) setupUnlessStopped(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -76,8 +77,8 @@ func (co *coordinator) watchSetup(over <-chan struct{}) error {
 	return nil
 }
 
-// setup creates topics and groups and starts all consumers. When these own their queues, it
-// starts the producers. Nothing is sent yet.
+// setup creates topics and groups and starts all consumers. When the consumers own their queues, setup starts the
+// producers. Nothing is sent yet.
 func (co *coordinator) setup(ctx context.Context) error {
 	if err := co.awaitTarget(ctx); err != nil {
 		return i18n.Errorf("reaching the target: %w", err)
@@ -103,7 +104,7 @@ func (co *coordinator) setup(ctx context.Context) error {
 		}
 	}
 	if co.cfg.Faults != nil && len(co.plan.Faults()) > 0 && co.admin.prober != nil {
-		// This topic is created last, so that a replica that has it has copied the groups as well.
+		// This topic is created last, so that a replica with this topic has copied the groups as well.
 		if err := co.createTopic(ctx, workloads.Topic{Name: probeTopic, Queues: 1}); err != nil {
 			return err
 		}
@@ -125,13 +126,13 @@ func (co *coordinator) setup(ctx context.Context) error {
 	return nil
 }
 
-// prepareGenerators gives the generators the coordinator's clock and what it has learned about the target, and begins
-// to collect their reports.
+// prepareGenerators gives the generators the coordinator's clock and what the coordinator has learned about the target,
+// and begins to collect their reports.
 func (co *coordinator) prepareGenerators(ctx context.Context) error {
 	common := generator.Preparation{SetupBegan: co.setupBegan, TimerSkew: co.targetClock.skew, EarlierRuns: co.earlierRuns}
 	for _, g := range co.groups {
 		state := generator.Group{Guarded: g.isGuarded(), Backlog: g.sharing.backlog}
-		if co.plan.ConsumesOnly() { // its backlog is what the run measures
+		if co.plan.ConsumesOnly() { // the group's backlog is what the run measures, so do not wait for it
 			state.Backlog = 0
 		} else if co.cfg.ClientOnly && !co.seesGroups() {
 			state.Backlog = -1
@@ -247,12 +248,12 @@ func (co *coordinator) confirmSending(ctx context.Context) error {
 	if err := co.cfg.Confirm(ctx, slices.Sorted(maps.Keys(existing)), !co.seesGroups()); err != nil {
 		return err
 	}
-	return co.checkMembers(ctx) // again, because the user may have taken long
+	return co.checkMembers(ctx) // check again, because the user may have taken a long time
 }
 
-// awaitReplicas waits until all slaves have copied the run's topics. In production, topics are older than any
-// fault. A slave that took over without them would reject messages, or create the topics with fewer queues and
-// hide acknowledged messages, and the run would wrongly blame the target.
+// awaitReplicas waits until all slaves have copied the run's topics. In production, topics are older than any fault. A
+// slave that took over without the topics would reject messages, or create the topics with fewer queues and hide
+// acknowledged messages, and the run would wrongly blame the target.
 func (co *coordinator) awaitReplicas(ctx context.Context) error {
 	roles, err := co.cfg.Faults.Roles(ctx)
 	if err != nil { // controllers may be down while the name servers still list the replicas
@@ -295,14 +296,15 @@ func (co *coordinator) awaitTopics(ctx context.Context, addr string, deadline ti
 	}
 }
 
-// skipToEnd resets groups that begin at the end of their topic. The client's own setting is not enough, because
-// its effect depends on the age of the topic.
+// skipToEnd resets groups that begin at the end of their topic. The client's own setting is not enough, because the
+// effect of that setting depends on the age of the topic.
 func (co *coordinator) skipToEnd(ctx context.Context) error {
 	if co.admin.rewinder == nil {
 		return nil // rely on ConsumerConfig.FromLast
 	}
 	for _, c := range co.plan.Consumers {
-		// A proxy starts a new group at the end of its first pop, which would skip what was sent before members joined.
+		// A proxy starts a new group at the end offset at the time of the group's first pop, which would skip what was
+		// sent before members joined.
 		late := co.layout.AlwaysPops && co.layout.MembersAtStart(&c) == 0 && slices.Contains(co.created.groups, co.layout.Name(c.Name))
 		if !c.FromLast && !late || c.Broadcast {
 			continue
@@ -314,9 +316,9 @@ func (co *coordinator) skipToEnd(ctx context.Context) error {
 	return nil
 }
 
-// removeCreated deletes what an isolated run created, and describes what remains. It has its own timeout,
-// because the run's context may have ended. Topics go first, because brokers find POP retry topics through the
-// groups that have offsets in a topic.
+// removeCreated deletes what an isolated run created, and describes what remains. The deletion has its own timeout,
+// because the run's context may have ended. Topics go first, because brokers find POP retry topics through the groups
+// that have offsets in a topic.
 func (co *coordinator) removeCreated() (leftovers i18n.Message) {
 	if !co.cfg.Isolate || len(co.created.topics)+len(co.created.groups) == 0 {
 		return i18n.Message{}
@@ -324,7 +326,7 @@ func (co *coordinator) removeCreated() (leftovers i18n.Message) {
 	topics := slices.Concat(co.created.topics, co.popRetryTopics())
 	left := append(co.removeAll(topics, co.admin.provisioner.DeleteTopic),
 		co.removeAll(co.created.groups, co.admin.provisioner.DeleteGroup)...)
-	if len(co.route.masters) < len(co.route.last) { // no deletion has reached a broker that has left the route
+	if len(co.route.masters) < len(co.route.last) { // the deletions did not reach a broker that has left the route
 		left = slices.Concat(co.created.topics, co.created.groups)
 	}
 	if len(left) == 0 {
@@ -348,13 +350,14 @@ func (co *coordinator) popRetryTopics() (names []string) {
 	return names
 }
 
-// removeAll deletes topics or groups concurrently, and returns those that remain. It gives up when no deletion has
+// removeAll deletes topics or groups concurrently, and returns the names that remain. It gives up when no deletion has
 // succeeded for a while.
 func (co *coordinator) removeAll(names []string, remove func(context.Context, string) error) (left []string) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	timeout := cleanupTimeout + time.Duration(min(len(names), cleanupConcurrency))*cleanupStep
-	if queues := co.layout.TotalQueues(); queues > layout.OrdinaryQueues { // one deletion may have to remove the files of all
+	// With many queues, a single deletion may have to remove the files of all queues.
+	if queues := co.layout.TotalQueues(); queues > layout.OrdinaryQueues {
 		timeout += time.Duration(queues) * cleanupQueueStep
 	}
 	stalled := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })

@@ -19,7 +19,7 @@ func forEachTopic(ctx context.Context, t *layout.TopicSet, f func(ctx context.Co
 }
 
 // collectQueues joins what query returns for each topic, under the ledger's queue IDs. After an error it returns
-// what it has.
+// the partial result.
 func collectQueues[T any](ctx context.Context, t *layout.TopicSet,
 	query func(ctx context.Context, topic string) (map[driver.Queue]T, error),
 ) (map[driver.Queue]T, error) {

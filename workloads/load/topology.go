@@ -11,7 +11,7 @@ import (
 
 // Sampler collects evidence for the diagnosis from the nodes of the target.
 type Sampler interface {
-	// Discover is called once before the load. topics maps names in the plan to those on the target.
+	// Discover is called once before the load. topics maps names in the plan to names on the target.
 	Discover(ctx context.Context, topics map[string]string) results.Topology
 	// Run samples until ctx ends.
 	Run(ctx context.Context)
@@ -19,15 +19,15 @@ type Sampler interface {
 	Take(p *results.Point) ([]results.NodeSample, results.Topology)
 }
 
-// noSampler is for a target of which only the clients' side can be seen.
+// noSampler is the Sampler for a target whose nodes cannot be observed.
 type noSampler struct{}
 
 func (noSampler) Discover(context.Context, map[string]string) (t results.Topology) { return t }
 func (noSampler) Run(context.Context)                                              {}
 func (noSampler) Take(*results.Point) (_ []results.NodeSample, t results.Topology) { return nil, t }
 
-// announceTopology says before the load what the routes already show. Topics with a count are left out, because no single
-// route describes them.
+// announceTopology reports, before the load, the findings that follow from the routes alone. Topics with a count are left
+// out, because no single route describes them.
 func (co *coordinator) announceTopology(ctx context.Context) error {
 	topics := map[string]string{}
 	for _, t := range co.plan.Topics {
@@ -53,7 +53,8 @@ func (g *consumerGroup) describe(members int) results.GroupTopology {
 	}
 }
 
-// addNodeSamples completes the point of an interval that has ended. What a change of the topology shows becomes an event.
+// addNodeSamples completes the point of an interval that has ended. Each finding from a change of the topology becomes an
+// event.
 func (s *samplers) addNodeSamples(p *results.Point) {
 	var t results.Topology
 	p.Samples.Nodes, t = s.target.Take(p)
@@ -61,7 +62,7 @@ func (s *samplers) addNodeSamples(p *results.Point) {
 		t.Groups = append(t.Groups, g.describe(g.size()))
 	}
 	switch {
-	case !s.topologyRecorded: // the first point has the topology from before the load, to which later ones are compared
+	case !s.topologyRecorded: // the first point has the topology from before the load, as the reference for later changes
 		p.Samples.Topology, s.topologyRecorded = s.topology, true
 	case !reflect.DeepEqual(&t, s.topology):
 		for _, f := range diagnosis.OfTopology(s.topology, &t) {

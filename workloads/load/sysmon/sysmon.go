@@ -1,8 +1,8 @@
-// Package sysmon samples the CPU, memory and disk use of the target's nodes, the generator and the machine, and
-// the generator's garbage collection.
+// Package sysmon samples the CPU, memory and disk use of the target's nodes, the generator and the machine, and the
+// generator's garbage collection.
 //
-// All but garbage collection needs Linux's /proc. What cannot be read is not measured: the process has no point
-// on the timeline, and its totals have no memory size. A monitor is for one goroutine at a time.
+// Everything except garbage collection needs Linux's /proc. A process that cannot be read is not measured: it has no
+// point on the timeline, and its totals have no memory size. A monitor is not safe for concurrent use.
 package sysmon
 
 import (
@@ -23,10 +23,10 @@ type Monitor struct {
 	processes    []*process
 }
 
-// process is one monitored node. A dead node keeps its last values, and the CPU time of a restarted one accumulates.
+// process is one monitored node. A dead node keeps its last values, and the CPU time of a restarted node accumulates.
 type process struct {
 	node       profiles.Node
-	pid        int // of its last process
+	pid        int // of the node's last process
 	at         time.Time
 	earlierCPU float64 // CPU seconds of earlier processes, since the start of the run
 	initialCPU float64 // CPU seconds of this process at the start of the run
@@ -66,8 +66,8 @@ func (u *Monitor) Sample() map[string]results.NodePoint {
 	return out
 }
 
-// setNode switches to the current process of a node, if it has one. What the old process
-// used after its last sample is not known.
+// setNode switches to the current process of a node, if the node is running. What the old process used after its last
+// sample is not known.
 func (p *process) setNode(n profiles.Node) {
 	p.node = n
 	if n.PID == 0 || n.PID == p.pid {
@@ -121,7 +121,7 @@ func readProcess(pid int) (processStats, error) {
 	if stat.State == "Z" {
 		return processStats{}, os.ErrProcessDone
 	}
-	if io, err := proc.IO(); err == nil { // forbidden for processes of others
+	if io, err := proc.IO(); err == nil { // not permitted for processes of other users
 		s.read, s.write = int64(io.ReadBytes), int64(io.WriteBytes)
 	}
 	return s, nil
@@ -156,15 +156,15 @@ func NewSelf() *SelfMonitor {
 	return u
 }
 
-// Sample returns what this process used since the last sample, or nil if that is not known. measured says whether the
-// interval counts towards Interference.
+// Sample returns what this process used since the last sample, or nil if the process cannot be read. measured says
+// whether the interval counts towards Interference.
 func (u *SelfMonitor) Sample(measured bool) *results.NodePoint {
 	u.cpu.sample(measured)
 	u.gc.sample(measured)
 	return u.process.sample(time.Now())
 }
 
-// Generator returns the totals of this process, and those of the machine over the measured intervals.
+// Generator returns the totals of this process, and the totals of the machine over the measured intervals.
 func (u *SelfMonitor) Generator() results.Generator {
 	p := &u.process
 	return results.Generator{
@@ -191,8 +191,8 @@ func (u *SelfMonitor) Interference() Interference {
 	return Interference{CPU: u.cpu.measured, GC: u.gc.measured, Span: u.gc.span}
 }
 
-// saturationThreshold is the CPU utilization above which threads mostly have to wait. It is below 1 because the
-// kernel counts in ticks.
+// saturationThreshold is the CPU utilization above which threads mostly have to wait. The value is below 1 because
+// the kernel counts in ticks.
 const saturationThreshold = 0.95
 
 // CPUTimes are CPU seconds of the machine, summed over all cores.
@@ -288,8 +288,8 @@ func share(part, whole float64) float64 {
 	return min(1, max(0, part/whole))
 }
 
-// gcMonitor watches the garbage collector of this process. Go reports one pause per
-// cycle. That is the sum of two pauses, and so an upper bound for each.
+// gcMonitor watches the garbage collector of this process. Go reports one pause per cycle. That value is the sum of
+// the cycle's two pauses, and so an upper bound for each pause.
 type gcMonitor struct {
 	stats    debug.GCStats // reused, so that sampling does not allocate
 	cycles   int64

@@ -12,8 +12,8 @@ type socket struct{ local, remote netip.AddrPort }
 // tcpCounters are the kernel's totals for a connection, as in results.Connections. They wrap around.
 type tcpCounters struct{ sent, retransmitted, received, outOfOrder, minRoundTrip uint32 }
 
-// TCPMonitor follows all TCP connections of this process, so it needs no help from a client library. Its zero value is
-// ready for use.
+// TCPMonitor follows all TCP connections of this process, so it needs no support from a client library. Its zero value
+// is ready for use.
 type TCPMonitor struct{ last map[socket]tcpCounters }
 
 // Sample returns the traffic since the last call, by remote address.

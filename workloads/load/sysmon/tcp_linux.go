@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readSockets returns TCP_INFO (see tcp(7)) of each descriptor that is a connected TCP socket. Its calls change nothing, so
-// it does no harm if a descriptor is closed or reused meanwhile.
+// readSockets returns TCP_INFO (see tcp(7)) of each descriptor that is a connected TCP socket. The system calls only read,
+// so a descriptor that is closed or reused during the scan does no harm.
 func readSockets() map[socket]tcpCounters {
 	all := map[socket]tcpCounters{}
 	descriptors, _ := os.ReadDir("/proc/self/fd") // without /proc, connections are not measured
@@ -22,7 +22,7 @@ func readSockets() map[socket]tcpCounters {
 			continue
 		}
 		if s := (socket{addressOf(unix.Getsockname(fd)), addressOf(unix.Getpeername(fd))}); s.remote.IsValid() {
-			// The peer reports the retransmissions that were needless with D-SACK.
+			// Subtract the needless retransmissions, which the peer reports with D-SACK.
 			all[s] = tcpCounters{info.Data_segs_out, info.Total_retrans - info.Dsack_dups, info.Data_segs_in, info.Rcv_ooopack, info.Min_rtt}
 		}
 	}

@@ -1,12 +1,12 @@
 // Package accounting turns the reports of generators and the coordinator's events into the numbers of a run: the ledger,
-// histograms, rates, the points of the timeline and the windows of thresholds. It reads no clock and does no I/O, so its
-// results are a function of the calls that it gets.
+// histograms, rates, the points of the timeline and the windows of thresholds. The package reads no clock and does no
+// I/O, so its results depend only on the calls that it receives.
 //
 // Invariants:
-//   - Only the ledger decides what a first delivery is, and exactly those have a latency.
-//   - Sends are tallied by the generators, because only one of them sees each send. results.Run.Imbalances reconciles
-//     those tallies with the ledger.
-//   - A message that is rejected, times out or finds no free slot ranks slower than all others.
+//   - Only the ledger decides what a first delivery is, and only first deliveries have a latency.
+//   - Sends are tallied by the generators, because each send is seen by only one generator. results.Run.Imbalances
+//     reconciles these tallies with the ledger.
+//   - A message that is rejected, times out or finds no free slot ranks slower than all other messages.
 package accounting
 
 import (
@@ -29,14 +29,14 @@ import (
 // Config configures an Aggregator.
 type Config struct {
 	Layout   *layout.Layout
-	Timeline *layout.Timeline // which the coordinator keeps current
+	Timeline *layout.Timeline // the coordinator keeps it up to date
 	Protocol driver.Protocol
 	Errors   *recorder.Errors // gets the errors of all generators
-	// Hosts names the generators of a distributed run. Without it, results do not list the generators.
+	// Hosts names the generators of a distributed run. If Hosts is empty, results do not list the generators.
 	Hosts []string
-	// OmitLogs leaves the histograms out of snapshots, for a run in which nobody reads them.
+	// OmitLogs leaves the histograms out of snapshots, for a run in which nobody reads the histograms.
 	OmitLogs bool
-	// EarlyTolerance and ClockUncertainty are those of ledger.Config.
+	// EarlyTolerance and ClockUncertainty are passed to ledger.Config.
 	EarlyTolerance, ClockUncertainty time.Duration
 	Unknown                          results.UnknownTiming
 }
@@ -44,7 +44,7 @@ type Config struct {
 // Aggregator adds up the reports of a run. Times count from the start of the load. Its methods must not be called
 // concurrently.
 type Aggregator struct {
-	// Ledger takes what the coordinator reads from the target itself, such as dead letters.
+	// Ledger is exported so that the coordinator can add what it reads from the target, such as dead letters.
 	Ledger *ledger.Ledger
 
 	cfg      Config
@@ -63,7 +63,7 @@ type Aggregator struct {
 	due         recorder.Grid[int64]   // messages that came due, by phase and producer group
 	skipped     recorder.Grid[skipped] // by phase and consumer group
 	interval    interval
-	windows     []*window // by threshold; nil for those that need none
+	windows     []*window // by threshold; nil for a threshold that needs no window
 	backlogs    backlogTracker
 	outages     outageState
 	evidence    evidence
@@ -77,12 +77,12 @@ type generatorState struct {
 	final          *observation.Final
 }
 
-// tallies has the measurements of one broker, or of all together.
+// tallies has the measurements of one broker, or of all brokers together.
 type tallies struct {
 	totals recorder.Grid[recorder.Tally] // by phase and stream
 
 	interval       recorder.Tally  // of the current interval
-	failedRequests int64           // request-reply calls that failed in it
+	failedRequests int64           // request-reply calls that failed in the current interval
 	ops            map[string]bool // the operations that a broker has had
 }
 
@@ -122,8 +122,8 @@ func (a *Aggregator) Start(at time.Time) {
 	}
 }
 
-// Add adds a round of reports that were requested at a time, by generator. The report of a generator that did not
-// respond in time is nil. After an error, which means that a report is malformed, the results are incomplete.
+// Add adds a round of reports, indexed by generator, that were requested at the time at. The report of a generator that
+// did not respond in time is nil. An error means that a report is malformed, and that the results are incomplete.
 func (a *Aggregator) Add(at time.Duration, round []*observation.Report) (err error) {
 	a.now = at
 	journals := make([]*ledger.Entries, len(round))
@@ -177,7 +177,7 @@ func (a *Aggregator) Abandon(generator int) {
 func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
 	g, at := &a.groups[d.Group], time.Duration(d.At-a.start.UnixNano())
 	phase, lane := min(d.Phase, len(a.timeline.Phases)-1), a.uncollected.Lane(d.Worker, len(a.plan.Producers)+d.Group)
-	if a.plan.ConsumesOnly() { // the sender's phases mean nothing here
+	if a.plan.ConsumesOnly() { // the phase in the message belongs to the run that sent it
 		phase = a.timeline.PhaseAt(at)
 	}
 	lane.ByPriority, lane.Steady, lane.DueUnknown = g.byPriority, g.steady, a.cfg.Unknown.DelayLevels
@@ -185,9 +185,9 @@ func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
 	a.backlogs.recordDelivery(at)
 }
 
-// Collect moves what has been added into the totals, the current interval and the windows of thresholds. It must follow
-// a round with tallies. It passes each window that is over to ended, with the index of its threshold. last says that
-// nothing more will be added.
+// Collect moves what has been added into the totals, the current interval and the windows of thresholds. Collect must
+// follow a round with tallies. It calls ended for each window that is over, with the index of the window's threshold.
+// last says that nothing more will be added.
 func (a *Aggregator) Collect(last bool, ended func(threshold int, w *judge.Window)) {
 	a.uncollected.Collect(a.addTally)
 	for i, w := range a.windows {
@@ -220,7 +220,7 @@ func (a *Aggregator) addTally(phase, stream int, broker string, t *recorder.Tall
 	}
 }
 
-// talliesOf returns the tallies of a broker, or for "" those of all together.
+// talliesOf returns the tallies of a broker. For the broker "", it returns the tallies of all brokers together.
 func (a *Aggregator) talliesOf(broker string) *tallies {
 	if a.brokers[broker] == nil {
 		streams := len(a.plan.Producers) + len(a.plan.Consumers)
@@ -232,5 +232,5 @@ func (a *Aggregator) talliesOf(broker string) *tallies {
 // totals returns the tallies of all brokers together, by phase and stream.
 func (a *Aggregator) totals() *recorder.Grid[recorder.Tally] { return &a.talliesOf("").totals }
 
-// brokerNames returns "", for all together, followed by the sorted names of the brokers.
+// brokerNames returns "", which stands for all brokers together, followed by the sorted names of the brokers.
 func (a *Aggregator) brokerNames() []string { return slices.Sorted(maps.Keys(a.brokers)) }

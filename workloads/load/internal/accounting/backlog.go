@@ -11,8 +11,8 @@ import (
 
 const (
 	minInTransit = 100 // messages
-	// A backlog that may be in transit still delays a phase if it has minSlowBacklog messages, and consumers need
-	// slowBacklogTime to receive as many.
+	// A backlog small enough to be in transit still counts as delaying a phase if it has at least minSlowBacklog messages,
+	// and consumers need slowBacklogTime to receive that many messages.
 	minSlowBacklog  = 10
 	slowBacklogTime = 500 * time.Millisecond
 )
@@ -22,29 +22,31 @@ type backlogSample struct {
 	phase            int
 	at               time.Duration
 	acked, received  int64 // since the start
-	keptUp           int64 // of received: by groups that had no backlog at the time
+	keptUp           int64 // the part of received by groups that had no backlog at the time
 	backlog, sending int64 // deliveries that are due, and sends without a result
-	// consumingSince is since when some group that had a backlog has been able to consume. It is at least `at` if none is.
+	// consumingSince is the earliest time since which a group with a backlog has been able to consume. If no such group
+	// can consume, consumingSince is at least `at`.
 	consumingSince time.Duration
-	pausedFor      time.Duration // how long ago that ended, because regular pauses began between two rounds
+	pausedFor      time.Duration // how long ago consumption ended, if a regular pause began between two rounds
 }
 
-// inheritance is what a phase took over from earlier ones.
+// inheritance is the backlog that a phase took over from earlier phases.
 type inheritance struct {
 	backlog int64
 	catchUp *results.CatchUp // nil if the backlog may have been in transit
-	behind  judge.Backlog    // the parts that are more than what is normally in transit
+	behind  judge.Backlog    // the parts of the backlog that exceed what is normally in transit
 }
 
 // backlogTracker measures how the backlog at the start of a phase shrinks. Consumers have caught up when no more messages
-// are outstanding than may be in transit, which is what was acknowledged in the last second.
+// are outstanding than may be in transit. The number in transit is the number acknowledged in the last second, and at
+// least minInTransit.
 type backlogTracker struct {
 	phases []inheritance
 	first  backlogSample   // of the current phase
-	recent []backlogSample // the latest one that is a second old, and all later ones
+	recent []backlogSample // the newest sample that is at least a second old, and all later samples
 
 	catchingUp   bool
-	consuming    time.Duration // the part of the catch-up in which consumers were there
+	consuming    time.Duration // the part of the catch-up in which consumers were able to consume
 	lastDelivery *atomic.Int64 // the time of the latest first delivery in a catch-up
 }
 
@@ -62,7 +64,7 @@ func (t *backlogTracker) recordDelivery(at time.Duration) {
 	}
 }
 
-// observe takes a sample. The first one of a phase is also the last one of the phase before.
+// observe records a sample. The first sample of a phase is also the last sample of the previous phase.
 func (t *backlogTracker) observe(s backlogSample) {
 	previous := t.recent[len(t.recent)-1]
 	for t.recent = append(t.recent, s); t.recent[1].at <= s.at-time.Second; {
@@ -102,7 +104,7 @@ func (t *backlogTracker) beginPhase(s backlogSample, inTransit int64) {
 	}
 }
 
-// IsCatchingUp reports whether a catch-up is being timed. Its resolution is the time between rounds.
+// IsCatchingUp reports whether a catch-up is being timed. The resolution of that timing is the time between rounds.
 func (a *Aggregator) IsCatchingUp() bool { return a.backlogs.catchingUp }
 
 func (a *Aggregator) sampleBacklog() {
@@ -125,7 +127,7 @@ func (a *Aggregator) sampleBacklog() {
 			}
 			s.consumingSince, s.pausedFor = min(s.consumingSince, since), min(s.pausedFor, a.now-until)
 		}
-		// A group that keeps up has messages in transit too, which must not count as the backlog of another.
+		// A group that keeps up has messages in transit too, which must not count as the backlog of another group.
 		due, received := a.Ledger.Backlog(i, a.start.Add(a.now))
 		if !g.hadBacklog {
 			s.keptUp += received - g.received

@@ -22,8 +22,9 @@ func ClientErrors(all *recorder.Errors, p driver.Protocol) (kinds []judge.Client
 	return kinds
 }
 
-// DescribeError joins an outcome or the name of a code, and a remark. Either may be empty. As terms, the drivers'
-// own remarks are translated, and those of brokers and libraries stay as they are.
+// DescribeError joins an outcome or the name of a code, and a remark. Either may be empty. Both are passed as
+// i18n terms, so the drivers' own remarks are translated, and the remarks of brokers and libraries stay
+// unchanged.
 func DescribeError(outcome, remark string) i18n.Message {
 	if rest, ok := strings.CutPrefix(remark, driver.Unsent.String()+": "); ok {
 		outcome, remark = cmp.Or(outcome, driver.Unsent.String()), rest

@@ -10,7 +10,8 @@ import (
 	"rmqbench/workloads/ledger"
 )
 
-// The events in this file take effect at the time of the latest round, so the coordinator adds a round before each.
+// The events in this file take effect at the time of the latest round, so the coordinator adds a round before each
+// event.
 
 // RebalanceAfterRestart is how long rebalancing may last after a broker restart: clients send a heartbeat every
 // 30 s and rebalance every 20 s.
@@ -18,13 +19,13 @@ const RebalanceAfterRestart = time.Minute
 
 // groupState is what events have done to a consumer group.
 type groupState struct {
-	byPriority    bool // its topic has priorities
+	byPriority    bool // the group's topic has priorities
 	steady        bool // see isSteady
-	members       int  // including those that are starting
+	members       int  // including members that are starting
 	pausedUntil   time.Duration
 	hiddenUntil   time.Time    // see HiddenUntil
 	hadBacklog    bool         // in the previous round
-	received      int64        // until then
+	received      int64        // deliveries up to the previous round
 	firstReplayAt atomic.Int64 // Unix nanoseconds of the first replay after a rewind, or 0
 }
 
@@ -41,8 +42,9 @@ func (a *Aggregator) ExpectRedelivery(group, times int) {
 }
 
 // expectRestart allows redeliveries during and after a broken connection, an outage or a change of the route, because
-// brokers may fail without an event in the plan. Planned faults announce their own redeliveries, which a series of these
-// would push out of the ledger, so with them it allows only one for each disruption.
+// brokers may fail without an event in the plan. A planned fault records its own redelivery events, and a series of
+// events from expectRestart would evict them from the ledger. So if the plan has faults, expectRestart records only one
+// event for each disruption.
 func (a *Aggregator) expectRestart() {
 	now := a.start.Add(a.now)
 	disconnected := slices.ContainsFunc(a.generators, func(g generatorState) bool {
@@ -57,8 +59,9 @@ func (a *Aggregator) expectRestart() {
 	}
 }
 
-// HiddenUntil returns until when a pop that was lost at a group's last rebalance hides its messages. For a group that
-// does not pop, it is the time of that rebalance. It is zero if there was none.
+// HiddenUntil returns the time until which messages may stay invisible because a pop was lost at the group's last
+// rebalance. For a group that does not pop, the result is the time of that rebalance. The result is zero if there was no
+// rebalance.
 func (a *Aggregator) HiddenUntil(group int) time.Time { return a.groups[group].hiddenUntil }
 
 // Resize records that members are about to join or leave, each of which causes a rebalance.
@@ -76,8 +79,8 @@ func (a *Aggregator) Pause(group int, until time.Duration) {
 	a.groups[group].pausedUntil = max(a.groups[group].pausedUntil, until)
 }
 
-// ConsumingSince returns from when on a group has members and is not paused, given the regular pauses that have begun at
-// a time. For a group without members it is the highest Duration.
+// ConsumingSince returns the time from which a group has members and is not paused, counting the regular pauses that
+// have begun by at. For a group without members, the result is the maximum Duration.
 func (a *Aggregator) ConsumingSince(group int, at time.Duration) time.Duration {
 	if a.groups[group].members == 0 {
 		return math.MaxInt64
@@ -85,13 +88,13 @@ func (a *Aggregator) ConsumingSince(group int, at time.Duration) time.Duration {
 	return max(a.groups[group].pausedUntil, a.timeline.PauseEnd(group, at))
 }
 
-// BeginRewind is ledger.Ledger.BeginRewind. It also forgets the first replay of the previous rewind.
+// BeginRewind calls ledger.Ledger.BeginRewind, and clears the time of the previous rewind's first replay.
 func (a *Aggregator) BeginRewind(group int) {
 	a.Ledger.BeginRewind(group, a.start.Add(a.now))
 	a.groups[group].firstReplayAt.Store(0)
 }
 
-// UpdateRewind brings the progress of a group's latest rewind, which began at a time, up to date in r.
+// UpdateRewind updates r with the progress of a group's latest rewind, which started at began.
 func (a *Aggregator) UpdateRewind(group int, began time.Time, r *results.Rewind) {
 	_, r.Replayed = a.Ledger.ReplayProgress(group)
 	at := a.groups[group].firstReplayAt.Load()

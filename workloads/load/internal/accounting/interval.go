@@ -21,11 +21,11 @@ type interval struct {
 
 	errors  recorder.ErrorCursor
 	total   struct{ Planned, Acked, Errors, Received int64 } // as in results.Snapshot
-	earlier results.Record                                   // has only points, and only if a threshold needs them
+	earlier results.Record                                   // holds only points, and only if a threshold needs them
 }
 
-// EndInterval closes the current interval, after Collect. sampled has what the coordinator itself has sampled in it: lag,
-// replication, nodes and events. The histograms of the snapshot are those for the interval logs.
+// EndInterval closes the current interval, and must follow Collect. sampled holds what the coordinator itself sampled in
+// the interval: lag, replication, nodes and events. The snapshot carries the histograms for the interval logs.
 func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge.Interval) {
 	logs, iv := results.Histograms{}, &a.interval
 	for broker, m := range a.brokers {
@@ -55,8 +55,8 @@ func (a *Aggregator) TakeSends() judge.Interval {
 	return taken
 }
 
-// exportLogs returns the histograms of a tally that have samples, by the names of their logs. Those of a broker are
-// only the latencies of operations, whose logs are named after them.
+// exportLogs returns the histograms of a tally that have samples, by the names of their logs. For a single broker, only
+// the latencies from the intended time are exported. Their logs have the names of the operations.
 func exportLogs(t *recorder.Tally, broker string) results.Histograms {
 	logs := results.Histograms{}
 	for m, h := range t.Hist {
@@ -68,7 +68,7 @@ func exportLogs(t *recorder.Tally, broker string) results.Histograms {
 	return logs
 }
 
-// counts returns the operations of the current interval without their latencies. Planned is 0 for what is sent.
+// counts returns the operations of the current interval without their latencies. The caller fills in Planned.
 func (m *tallies) counts() map[string]results.OpPoint {
 	t := &m.interval
 	return map[string]results.OpPoint{
@@ -105,7 +105,7 @@ func (a *Aggregator) point(p results.Point, end time.Duration) results.Point {
 	return p
 }
 
-// addGeneratorUsage puts the generators' use of resources into p. One that has stalled keeps its last values.
+// addGeneratorUsage puts the generators' use of resources into p. A generator that has stalled keeps its last values.
 func (a *Aggregator) addGeneratorUsage(p *results.Point) {
 	for _, g := range a.generators {
 		if len(a.cfg.Hosts) > 0 {
@@ -150,8 +150,8 @@ func (a *Aggregator) snapshot(p results.Point, logs results.Histograms, end time
 	return s
 }
 
-// estimateLength returns how long phase i will probably take. While an open-ended phase runs, that is extrapolated
-// from its progress; before it has any, it is only the known part.
+// estimateLength returns how long phase i will probably take. While an open-ended phase runs, the length is extrapolated
+// from the phase's progress. Before any progress, the result is only the known part of the length.
 func (a *Aggregator) estimateLength(i int, now time.Duration) time.Duration {
 	p, length := &a.timeline.Phases[i], a.timeline.To(i)-a.timeline.From(i)
 	if !p.OpenEnded() || now >= a.timeline.To(i) {

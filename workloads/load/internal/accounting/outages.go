@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// outageStep is how often the detector advances. It stays that far behind the generators, because an observation is
-	// recorded a moment after its time was read.
+	// outageStep is how often the detector advances. The detector stays at least outageStep behind the generators,
+	// because an observation is recorded a moment after its time was read.
 	outageStep = 100 * time.Millisecond
-	// maxAckSnapshots bounds the outages that are told apart when missing messages are attributed.
+	// maxAckSnapshots bounds how many outages are distinguished when missing messages are attributed.
 	maxAckSnapshots = 100
 	// maxSteadyProcessing is the longest mean processing time of a steady group.
 	maxSteadyProcessing = 100 * time.Millisecond
 )
 
-// outageState feeds the detector, and keeps what follows from its findings.
+// outageState feeds the detector, and keeps the state that is derived from the detected outages.
 type outageState struct {
 	detector    outage.Detector
 	until       time.Duration // of the latest advance
@@ -67,7 +67,7 @@ func (a *Aggregator) detectOutages() {
 	}
 }
 
-// AddRouteChange is outage.Detector.AddRouteChange.
+// AddRouteChange calls outage.Detector.AddRouteChange, and records the change as a disruption.
 func (a *Aggregator) AddRouteChange(broker, before, after string, since, at time.Duration) {
 	a.outages.detector.AddRouteChange(broker, before, after, since, at)
 	a.outages.disruptedAt = a.start.Add(at)
@@ -86,7 +86,8 @@ func (a *Aggregator) FinishOutages() ([]results.Outage, map[string]results.Outag
 	return all, totals
 }
 
-// AckedBy returns the messages of each producer that were acknowledged when the end of an outage was found, or else all.
+// AckedBy returns, by producer, the messages that were acknowledged when the end of an outage was detected. If there is
+// no such snapshot, it returns all acknowledged messages.
 func (a *Aggregator) AckedBy(o *results.Outage) []ledger.SequenceSet {
 	if acked, ok := a.outages.acked[outageEnd{o.Broker, o.EndMillis()}]; ok {
 		return acked

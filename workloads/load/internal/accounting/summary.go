@@ -15,14 +15,15 @@ import (
 )
 
 // Finish returns the measurements of the whole run, after its last interval. consumedAll says for each consumer group
-// whether it had consumed everything, and aborted whether the run ended early. The coordinator adds what only it knows.
+// whether the group had consumed everything, and aborted whether the run ended early. The coordinator then adds the
+// results that the accounting does not know.
 func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *judge.Evidence) {
 	run := &results.Run{
 		Started: a.start.UTC().Round(0), Finished: a.start.Add(a.interval.from).UTC().Round(0), Phases: []results.Phase{},
 		Rejections: recorder.ListRejections(a.cfg.Errors.Totals(), a.cfg.Protocol, a.start), Ledger: a.Ledger.Finish(consumedAll),
 	}
-	a.uncollected.Collect(a.addTally) // the ledger may have held something back until now
-	// Thresholds depend on these.
+	a.uncollected.Collect(a.addTally) // the ledger may have held receipts until Finish
+	// Thresholds depend on these two fields.
 	run.Profile.ClientOnly, run.Profile.Unknown = a.cfg.Layout.ClientOnly, a.cfg.Unknown
 	evidence := &judge.Evidence{ConsumedAll: consumedAll, ClientErrors: ClientErrors(a.cfg.Errors, a.cfg.Protocol)}
 	all := new(recorder.Tally)
@@ -37,13 +38,13 @@ func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *jud
 	return &judge.Case{Plan: a.plan, Run: run, Points: a.interval.earlier.Points, Samples: a.samples}, evidence
 }
 
-// sumGenerators adds up the generators' use of resources, and lists those of a distributed run.
+// sumGenerators adds up the generators' use of resources, and lists the generators of a distributed run.
 func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 	for i, host := range a.cfg.Hosts {
 		run.Generators = append(run.Generators, results.GeneratorShare{Index: i, Host: host})
 	}
 	for i, g := range a.generators {
-		if g.final == nil { // it has died
+		if g.final == nil { // the generator has died
 			continue
 		}
 		f, u, sum := g.final, &g.final.Usage, &run.Generator
@@ -83,8 +84,8 @@ func (a *Aggregator) phaseResult(i int, total *recorder.Tally) results.Phase {
 	return out
 }
 
-// sendOperations returns the sends and requests of a phase: in total and, if there are
-// several producer groups, for each.
+// sendOperations returns the sends and requests of a phase: in total and, if there are several producer groups, for each
+// group.
 func (a *Aggregator) sendOperations(i int, planned int64, total *recorder.Tally) []results.Operation {
 	requested, requests := new(recorder.Tally), int64(0)
 	var groups []results.Operation
@@ -111,8 +112,8 @@ func (a *Aggregator) sendOperations(i int, planned int64, total *recorder.Tally)
 	return out
 }
 
-// sendOperation returns the sends of a group. failed is how many count as failed in the latencies, which
-// excludes requests: theirs is the latency of the reply.
+// sendOperation returns the sends of a group. failed is the number of messages that count as failed in the latencies. It
+// excludes requests, because a failed request counts in the latency of the reply.
 func (a *Aggregator) sendOperation(group string, planned int64, t *recorder.Tally, failed int64) results.Operation {
 	return results.Operation{
 		Name: results.OpSend, Group: group, Planned: planned, Count: t.Outcomes[driver.Acked], Errors: t.ErrorsByName(a.cfg.Protocol),
@@ -136,8 +137,8 @@ func (a *Aggregator) replyOperation(group string, planned int64, t *recorder.Tal
 	}
 }
 
-// receiveOperations returns what consumers received of the messages of a phase: in total
-// and, if there are several consumer groups, for each.
+// receiveOperations returns what consumers received of the messages of a phase: in total and, if there are several
+// consumer groups, for each group.
 func (a *Aggregator) receiveOperations(i int, total *recorder.Tally) []results.Operation {
 	var groups []results.Operation
 	var allPrompt, allDelayed int64
@@ -162,7 +163,7 @@ func (a *Aggregator) recordSkipped(group, phase int, mayBeDelayed bool) {
 	}
 }
 
-// countUndelivered returns how many messages without and with a delay a group should have received, and did not.
+// countUndelivered returns how many undelayed (prompt) and delayed messages a group should have received but did not.
 func countUndelivered(t *recorder.Tally, s skipped) (prompt, delayed int64) {
 	delayed = max(0, t.Delayed-t.Hist[recorder.DeliveryError].Count()-t.Negative[recorder.DeliveryError]-s.mayBeDelayed)
 	return max(0, t.Expected-t.Received-s.all-delayed), delayed
@@ -217,8 +218,8 @@ func (a *Aggregator) brokerOperations(i int, of []results.Operation) (out []resu
 	return out
 }
 
-// streamsOf returns which streams have an operation, first those of producer groups,
-// then those of consumer groups. With a group, only the stream of that group is true.
+// streamsOf returns, for each stream, whether the stream has the operation. The streams of producer groups come first,
+// followed by the streams of consumer groups. If group is not empty, only that group's stream can be true.
 func (a *Aggregator) streamsOf(op, group string) []bool {
 	var out []bool
 	for i := range a.plan.Producers {
@@ -248,9 +249,9 @@ func (a *Aggregator) samples(log, group, broker string, keep func(phase string) 
 	return all.Log(log).Export()
 }
 
-// WritePhaseHistograms passes the histograms of whole phases to write, in total, per broker and per group, until it
-// returns an error. They cannot be derived from the interval logs, because an interval includes results that belong to an
-// earlier phase.
+// WritePhaseHistograms passes the histograms of whole phases to write, in total, per broker and per group, until write
+// returns an error. These histograms cannot be derived from the interval logs, because an interval includes results that
+// belong to an earlier phase.
 func (a *Aggregator) WritePhaseHistograms(write func(log string, from, to time.Time, h *hdrhistogram.Histogram) error) (err error) {
 	for i, phase := range a.timeline.Phases {
 		from, to := a.timeline.Bounds(i)

@@ -16,23 +16,24 @@ import (
 // minWindow bounds how often tallies are collected.
 const minWindow = 10 * time.Millisecond
 
-// window divides the messages of a threshold into consecutive windows of a fixed length. A window has the messages that
-// completed in it, even if they were due earlier. The first one begins with the threshold's phase, or else
-// after the warm-up. The last one also takes all results after the phase's end, which alone would be a window
-// of only slow and failed messages. Counts and rates include messages of earlier phases, and are evaluated only
+// window divides the messages of a threshold into consecutive windows of a fixed length. A window holds the messages that
+// completed within it, even if they were due earlier. The first window begins with the threshold's phase, or else after
+// the warm-up. The last window also takes all results after the phase's end, because a separate window for these results
+// would hold only slow and failed messages. Counts and rates include messages of earlier phases, and are evaluated only
 // in windows that end within the phase. A threshold without `per` has a single window that never ends.
 type window struct {
 	workloads.Threshold
 	streams     []bool
 	phases      []bool
 	first, last int            // of the phases; last is exclusive
-	from, to    time.Duration  // when those begin and end
+	from, to    time.Duration  // when these phases begin and end
 	began       time.Duration  // start of the current window
-	next        time.Duration  // its end
+	next        time.Duration  // end of the current window
 	tally       recorder.Tally // of the current window
 }
 
-// newWindows makes the windows of the plan's thresholds; nil for those that are judged only at the end, or by the ledger.
+// newWindows makes a window for each threshold of the plan. The element is nil for a threshold that is judged only at the
+// end, or by the ledger.
 func (a *Aggregator) newWindows() []*window {
 	var out []*window
 	for _, t := range a.plan.Thresholds {
@@ -53,7 +54,7 @@ func (a *Aggregator) newWindow(t workloads.Threshold) *window {
 		Threshold: t, streams: a.streamsOf(t.Op, t.Group), phases: make([]bool, len(a.timeline.Phases)), first: -1,
 	}
 	for i, p := range a.plan.Producers {
-		if t.Op == results.OpSend && t.Unit == "us" && p.Request { // its times are those of replies
+		if t.Op == results.OpSend && t.Unit == "us" && p.Request { // the latency of a request is recorded under reply
 			w.streams[i] = false
 		}
 	}
@@ -73,7 +74,7 @@ func (a *Aggregator) newWindow(t workloads.Threshold) *window {
 	return w
 }
 
-// align moves the windows to where their phases are, which changes when an open-ended phase ends.
+// align moves the windows to the current times of their phases. These times change when an open-ended phase ends.
 func (w *window) align(t *layout.Timeline) {
 	if from := t.From(max(0, w.first)); from != w.from || w.next == 0 {
 		w.from, w.began, w.next = from, from, from+w.Window
@@ -95,7 +96,7 @@ func (w *window) add(phase, stream int, broker string, t *recorder.Tally) {
 	}
 }
 
-// end passes the current window to ended if it is over at that time of the run, or if it is the last.
+// end calls ended with the current window if the window is over at the time at, or if last is set.
 func (w *window) end(at time.Duration, last bool, ended func(*judge.Window)) {
 	if w.Window == 0 || at < w.next && !last {
 		return
@@ -130,7 +131,7 @@ func (w *window) until(at time.Duration) *judge.Window {
 	return out
 }
 
-// NextWindowEnd returns when the next window ends, or latest if that is earlier.
+// NextWindowEnd returns when the next window ends, or latest if latest is earlier.
 func (a *Aggregator) NextWindowEnd(latest time.Duration) time.Duration {
 	for _, w := range a.windows {
 		if w != nil && w.Window > 0 {
@@ -141,8 +142,8 @@ func (a *Aggregator) NextWindowEnd(latest time.Duration) time.Duration {
 	return latest
 }
 
-// OpenWindow returns the current window of a threshold on an operation, or nil if that says nothing yet. The last window
-// of a phase stays open for late results, so it is returned once its sends must have ended.
+// OpenWindow returns the current window of a threshold on an operation, or nil if the window cannot be judged yet. The
+// last window of a phase stays open for late results, so that window is returned only after the send timeout has passed.
 func (a *Aggregator) OpenWindow(threshold int) *judge.Window {
 	w := a.windows[threshold]
 	if w.Window == 0 && a.now >= w.from+judge.MinRateSpan || !w.isCounted() && a.now >= w.to+a.cfg.Layout.MaxSendTimeout() {
@@ -170,6 +171,6 @@ func sumOf(op string, t *recorder.Tally) *judge.Sum {
 			Bytes: t.Completed.ReceivedBytes,
 		}
 	}
-	n := t.Hist[recorder.DeliveryError].Count() + t.Negative[recorder.DeliveryError] // early messages are counted there, without a time
+	n := t.Hist[recorder.DeliveryError].Count() + t.Negative[recorder.DeliveryError] // early messages count in Negative
 	return &judge.Sum{Times: t.Hist[recorder.DeliveryError].Export(), Count: n, Completed: t.Completed.Delayed}
 }

@@ -1,4 +1,4 @@
-// Package clock tells the time of a run, and waits for times and phases in it.
+// Package clock provides the time of a run, and waits for times and phases within the run.
 package clock
 
 import (

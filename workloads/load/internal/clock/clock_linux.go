@@ -12,14 +12,15 @@ import (
 
 // nanosleep blocks the thread, because Go's timers wait in epoll with millisecond resolution. The system call
 // is raw so that the thread keeps its P and continues as soon as it wakes up. The garbage collector's signals
-// end the sleep early, so it does not delay collection; callers check the time again.
+// end the sleep early, so a sleeping thread does not delay garbage collection. Callers check the time again.
 func nanosleep(d time.Duration) {
 	ts := unix.NsecToTimespec(int64(d))
 	_, _, _ = unix.RawSyscall6(unix.SYS_CLOCK_NANOSLEEP, unix.CLOCK_MONOTONIC, 0, uintptr(unsafe.Pointer(&ts)), 0, 0, 0)
 }
 
-// A pacer's thread gets a higher priority, because the schedule depends on it. It also requests a short time
-// slice, with which Linux 6.12 and later preempt the running thread as soon as the pacer wakes up.
+// A pacer's thread gets a higher priority, because the schedule depends on that thread. The thread also
+// requests a short time slice, which makes Linux 6.12 and later preempt the running thread as soon as the
+// pacer wakes up.
 const (
 	pacerNiceBoost = 10
 	minNice        = -20

@@ -10,8 +10,9 @@ import (
 	"rmqbench/workloads/load/internal/layout"
 )
 
-// Run is the clock of a run in one process, with the timeline of its phases. Whoever waits for a time in a phase calls
-// AwaitLayout first. It is safe for concurrent use, but Start and the times that count from it are valid only after SetStart.
+// Run is the clock of a run in one process, with the timeline of its phases. A caller that waits for a time in a phase must
+// call AwaitLayout first. A Run is safe for concurrent use, but Start and the times that count from Start are valid only
+// after SetStart.
 type Run struct {
 	*layout.Timeline
 	Start time.Time
@@ -36,7 +37,7 @@ func newSpan(parent context.Context) span {
 	return span{ctx, ctx.Done(), end}
 }
 
-// NewRun returns the clock of a run of the plan. If base is nil, it is the real clock.
+// NewRun returns the clock of a run of the plan. If base is nil, the real clock is used.
 func NewRun(base Clock, plan *workloads.Plan) *Run {
 	if base == nil {
 		base = Precise{}
@@ -48,13 +49,13 @@ func NewRun(base Clock, plan *workloads.Plan) *Run {
 	return r
 }
 
-// IsReal reports whether the clock is not that of a test.
+// IsReal reports whether the run uses the real clock rather than a test's clock.
 func (r *Run) IsReal() bool {
 	_, precise := r.base.(Precise)
 	return precise
 }
 
-// SetOffset sets what is added to this machine's time, so that a generator has the time of its coordinator.
+// SetOffset sets the offset that is added to this machine's time, so that a generator uses the time of its coordinator.
 func (r *Run) SetOffset(d time.Duration) { r.offset.Store(int64(d)) }
 
 // Now returns the current time.
@@ -89,7 +90,7 @@ func (r *Run) Timestamp() time.Time {
 	return r.Start.Add(r.Elapsed())
 }
 
-// Stop ends the run, and with it all phases and all waiting.
+// Stop ends the run, which ends all phases and wakes all waiters.
 func (r *Run) Stop() {
 	if r.HasStart() {
 		r.Truncate(r.Elapsed())
@@ -106,7 +107,7 @@ func (r *Run) Stopped() <-chan struct{} { return r.whole.done }
 // IsStopped reports whether Stop was called.
 func (r *Run) IsStopped() bool { return IsClosed(r.whole.done) }
 
-// EndPhase ends phase i at a time of the run, unless it is over by then.
+// EndPhase ends phase i at a time of the run, unless the phase is already over at that time.
 func (r *Run) EndPhase(i int, at time.Duration) {
 	r.ending.Lock()
 	defer r.ending.Unlock()
@@ -134,13 +135,13 @@ func (r *Run) AwaitLoadEnd() {
 	for i := range r.Phases {
 		Sleep(min(r.To(i), r.LoadEnd())-r.Elapsed(), r.PhaseEnded(i))
 	}
-	Sleep(r.LoadEnd()-r.Elapsed(), r.Stopped()) // a phase may be ended shortly before its new end
+	Sleep(r.LoadEnd()-r.Elapsed(), r.Stopped()) // EndPhase may be called shortly before the new end of the phase
 }
 
 // WaitUntil sleeps until a time of the run. It returns false if the run has stopped.
 func (r *Run) WaitUntil(at time.Duration) bool { return r.SleepUntil(at, r.Stopped()) }
 
-// SleepUntil is WaitUntil with another signal to give up.
+// SleepUntil is like WaitUntil, but returns false when done is closed.
 func (r *Run) SleepUntil(at time.Duration, done <-chan struct{}) bool {
 	for r.Elapsed() < at && !IsClosed(done) {
 		r.base.SleepUntil(r.Start.Add(at-time.Duration(r.offset.Load())), done)

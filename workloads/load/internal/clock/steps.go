@@ -20,7 +20,7 @@ func NewSteps() Steps {
 }
 
 // readBothClocks returns a time whose wall and monotonic readings were taken together. If the thread is
-// descheduled between the two, which would look like a step, it reads again.
+// descheduled between the two, which would look like a step, the clocks are read again.
 func readBothClocks() time.Time {
 	for before := time.Now(); ; {
 		now := time.Now()

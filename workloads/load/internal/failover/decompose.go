@@ -12,16 +12,16 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// Each step of the recovery is charged the time since the previous step. So the parts add up to the gap, and
-// each moment counts for the first step that was still missing.
+// Each step of the recovery is assigned the time since the previous step. The parts therefore add up to the gap, and
+// each moment counts for the first step that had not happened yet.
 
 // gaps are the times after a fault in which clients had to wait.
 type gaps struct {
-	publishedAt                time.Duration // a gap that began before this is the first effect of the fault
+	publishedAt                time.Duration // a gap that began before this time is the first effect of the fault
 	newProducers, newConsumers interval      // as seen by the probes
 	open                       bool          // newProducers had not ended
 	sending, consuming         interval      // of the clients of the load, all queues together
-	later                      interval      // a later gap of their sends
+	later                      interval      // a later gap in the sends of the load's clients
 }
 
 // decompose fills f from the observations until now. injectedAt is when the fault took effect.
@@ -106,7 +106,7 @@ func (s *observations) addQueueGaps(f *results.Fault, g *gaps, injectedAt, now t
 }
 
 // joinOverlapping joins the gaps of several queues into one, from the first beginning to the last end. It takes only
-// gaps that overlap the longest one and are at least half as long, because every queue has some gaps of milliseconds.
+// gaps that overlap the longest gap and are at least half as long, because every queue has some gaps of milliseconds.
 func joinOverlapping(all []interval) interval {
 	if len(all) == 0 {
 		return interval{}
@@ -154,7 +154,8 @@ func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Durat
 	}
 	add(waited(g.newProducers) && !g.open, results.StepServed, g.newProducers.to, g.newProducers.called-probeInterval, "new client", "")
 	add(over(g.newConsumers), results.StepReadable, g.newConsumers.to, g.newConsumers.to-probeInterval, "new consumer", "")
-	// g.sending.called is the time of the send that first ended a queue's gap. By then its client knew the new master.
+	// g.sending.called is the time of the send that first ended a queue's gap. At that time, the sending client knew
+	// the new master.
 	add(over(g.sending) && !s.unprobed, results.StepLearned, g.sending.called, g.sending.called, "clients", "")
 	add(over(g.sending), results.StepAcknowledged, g.sending.to, g.sending.to, "clients", "")
 	add(over(g.consuming), results.StepConsumed, g.consuming.to, g.consuming.to, "clients", "")
@@ -163,7 +164,7 @@ func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Durat
 
 // addParts divides the gap of the load's clients among the steps.
 func (s *observations) addParts(f *results.Fault, g *gaps) {
-	if s.unprobed { // all of it would count as the clients'
+	if s.unprobed { // without probes, the whole gap would be attributed to the clients
 		return
 	}
 	gap := g.sending
@@ -175,11 +176,12 @@ func (s *observations) addParts(f *results.Fault, g *gaps) {
 		{seen: true, at: gap.to}}
 	at := gap.begin()
 	for i, m := range marks {
-		if !m.seen || m.at > gap.to && m.notBefore >= gap.to { // a step after the gap did not prolong it
+		if !m.seen || m.at > gap.to && m.notBefore >= gap.to { // a step after the gap did not prolong the gap
 			continue
 		}
 		next := max(at, min(m.at, gap.to))
-		f.Gap[results.GapParts[i]] = wholeMillis(next-gap.begin()) - wholeMillis(at-gap.begin()) // so that they add up
+		// Round from the start of the gap, so that the parts add up.
+		f.Gap[results.GapParts[i]] = wholeMillis(next-gap.begin()) - wholeMillis(at-gap.begin())
 		at = next
 	}
 }

@@ -13,25 +13,25 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-// The coordinator probes the cluster, but only the generators see the load. Their gaps cannot be
-// merged afterwards, because a queue is served as long as any generator is, and a message is acknowledged at one
-// generator and delivered at another. So while a fault is watched, generators sample their results and deliveries,
-// and the coordinator replays the samples of all in the order of time. A generator cannot know
-// that another has received a message before, so such a redelivery counts as service here.
+// The coordinator probes the cluster, but only the generators see the load. The generators' gaps cannot be merged
+// afterwards, because a queue counts as served as long as any generator is served, and a message is acknowledged at
+// one generator and delivered at another. So while a fault is watched, generators sample their results and deliveries,
+// and the coordinator replays the samples of all generators in time order. A generator cannot know that another
+// generator has received a message before, so such a redelivery counts as service here.
 //
-// To bound the coordinator's work, a stream keeps only the first and the last of the samples within the resolution.
-// A longer gap still has the samples at both of its ends, so it is measured exactly.
+// To bound the coordinator's work, a stream keeps only the first and the last of the samples within the resolution. A
+// longer gap still has the samples at both of its ends, so that gap is measured exactly.
 
 const (
 	fetchInterval = 100 * time.Millisecond
-	// Samples per second, of one generator and of all together.
+	// Limits in samples per second, for one generator and for all generators together.
 	maxSampleRate, maxTotalSampleRate = 20_000, 200_000
 )
 
 // stream is one kind of sample in one queue.
 type stream struct {
 	Queue     driver.Queue
-	Delivered bool           // else the samples are results of sends
+	Delivered bool           // if false, the samples are results of sends
 	Group     int            // that received the messages; for sends, the first group that reads their topic, or -1
 	Outcome   driver.Outcome // of sends
 }
@@ -44,20 +44,21 @@ type sample struct {
 
 type streamSamples struct {
 	Stream  stream
-	Topic   string // of sends: one of those with the same readers
+	Topic   string // for sends: any one of the topics with the same readers
 	Samples []sample
 	first   int // index of the sample with which the current period of the resolution began
 }
 
-// export is what a generator has observed since its last one.
+// export is what a generator has observed since its last export.
 type export struct {
 	Streams    []*streamSamples
 	Until      int64         // later exports have only later samples
-	Resolution time.Duration // the longest within which samples were dropped; 0 if none were
+	Resolution time.Duration // the longest period within which samples were dropped; 0 if none were dropped
 }
 
-// fetch replays the generators' samples up to the time that all of them have reached, and keeps the later ones for the
-// next call. It is the last one for the watch ending, which may be nil. It returns the number of samples.
+// fetch replays the generators' samples up to the time that all generators have reached, and keeps later samples for
+// the next call. If ending is not nil, this is the last fetch for that watch. fetch returns the number of samples
+// replayed.
 func (w *Monitor) fetch(ending *observations) int {
 	w.fetchMu.Lock()
 	defer w.fetchMu.Unlock()
@@ -95,7 +96,8 @@ func (w *Monitor) fetch(ending *observations) int {
 func (w *Monitor) fetchUntilDone(ctx context.Context) {
 	for samples := 0; ; {
 		select {
-		case <-time.After(max(fetchInterval, time.Duration(samples)*time.Second/maxTotalSampleRate)): // a fetch has every stream
+		// Each fetch has samples of every stream, so wait longer after a large fetch.
+		case <-time.After(max(fetchInterval, time.Duration(samples)*time.Second/maxTotalSampleRate)):
 			samples = w.fetch(nil)
 		case <-ctx.Done():
 			return
@@ -106,7 +108,7 @@ func (w *Monitor) fetchUntilDone(ctx context.Context) {
 // replayState says how much of the generators' observations a watch has.
 type replayState struct {
 	until, resolution time.Duration
-	err               error // why some are missing
+	err               error // why some observations are missing
 }
 
 func (s *observations) addReplayNotes(f *results.Fault) {

@@ -1,10 +1,10 @@
 // Package failover observes a cluster from outside during a fault, and decomposes the gap in service into the
 // steps of the recovery: detection, election, role switch, route update and the clients' reconnection.
 //
-// There are three sources: probes every probeInterval, the results of the load's own messages, and the logs of
-// Go nodes. Without a driver.Prober there is only the second, which gives the clients' gaps but not their parts.
-// The result is a pure function of these observations, so tests can feed it scenarios with known results.
-// Durations count from the time at which the fault is due, and may be negative.
+// There are three sources: probes every probeInterval, the results of the load's own messages, and the logs of Go
+// nodes. Without a driver.Prober only the load's own results are available, which give the clients' gaps but not
+// the parts of these gaps. The result is a pure function of these observations, so tests can use scenarios with
+// known results. Durations count from the time at which the fault is due, and may be negative.
 //
 // A Monitor and its watches are safe for concurrent use.
 package failover
@@ -28,12 +28,12 @@ import (
 
 const stallThreshold = 500 * time.Millisecond // a longer wait is attributed to the fault
 
-// Config describes the cluster and the load. Topic names are those on the target, and consumer
-// groups are identified by their index in Groups.
+// Config describes the cluster and the load. Topic names are the names on the target, and consumer groups are
+// identified by their index in Groups.
 type Config struct {
 	Now        func() time.Time
 	Nodes      func() []profiles.Node
-	Prober     driver.Prober // nil if the target has none
+	Prober     driver.Prober // nil if the target cannot be probed
 	ProbeTopic string        // has one queue on each broker, and is used only by the prober
 	Topics     []string      // of the load
 	Groups     []string
@@ -41,7 +41,7 @@ type Config struct {
 	IsEmpty    func(group int) bool // reports whether a group has no members at the moment
 	// OneWay means that no send is acknowledged, so that nothing shows which deliveries consumers are waiting for.
 	OneWay bool
-	// Fetch calls Sampler.Export of all generators, and returns nil for those that fail.
+	// Fetch calls Sampler.Export of all generators, and returns nil for each generator that fails.
 	Fetch    func(more bool) ([][]byte, error)
 	OnLeader func(address string) // is called when the probes find a new controller leader
 }
@@ -104,7 +104,8 @@ func (w *Watch) Stop() {
 	w.monitor.fetch(w.obs)
 }
 
-// endWatch returns the watches before it has removed s, and whether any remain.
+// endWatch removes s from the watches. It returns the watches from before the removal, and whether any watch
+// remains.
 func (w *Monitor) endWatch(s *observations) (before []*observations, more bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -119,7 +120,7 @@ func (w *Watch) Superseded() bool { return w.superseded.Load() }
 // ClientsStalled reports whether some client has been waiting for so long that the fault must be the cause.
 func (w *Watch) ClientsStalled() bool { return w.obs.longestWait(w.now()) > stallThreshold }
 
-// MasterPublished reports whether the name servers have published a new master, or the old one again.
+// MasterPublished reports whether the name servers have published a new master, or the old master again.
 func (w *Watch) MasterPublished() bool {
 	w.obs.mu.Lock()
 	defer w.obs.mu.Unlock()
@@ -156,14 +157,15 @@ func (w *Monitor) CountInSyncSlaves(ctx context.Context, a *Target) (ready int, 
 		if !one.Alive || !one.InSync || one.Address == r.Master {
 			continue
 		}
-		if has, _ := w.HasTopics(ctx, one.Address); has { // one that does not respond is not ready
+		if has, _ := w.HasTopics(ctx, one.Address); has { // a replica that does not respond is not ready
 			ready++
 		}
 	}
 	return ready, len(r.All) == 1
 }
 
-// HasTopics reports whether a replica has all topics of the run. As master it would reject messages without them.
+// HasTopics reports whether a replica has all topics of the run. A replica that became master without these topics
+// would reject messages.
 func (w *Monitor) HasTopics(ctx context.Context, addr string) (bool, error) {
 	for _, t := range append([]string{w.cfg.ProbeTopic}, w.cfg.Topics...) {
 		if has, err := w.cfg.Prober.HasTopic(ctx, addr, t); err != nil || !has {
@@ -194,16 +196,16 @@ func (c *Config) findLeader(ctx context.Context) string {
 	return named
 }
 
-// Target is the node of a fault, with the cluster's roles just before it.
+// Target is the node of a fault, with the cluster's roles just before the fault.
 type Target struct {
 	Name         string
 	Address      string
-	Role         string   // "" if it has none, or if that is unknown
-	Broker       string   // name of the broker whose gap is watched: the node's own, or else the first one
+	Role         string   // "" if the node has no role, or if the role is unknown
+	Broker       string   // name of the broker whose gap is watched: the node's broker, or else the first broker
 	Master       string   // address of that broker's master
-	Replicas     []string // addresses of all its replicas
+	Replicas     []string // addresses of all replicas of that broker
 	Controller   string   // address of the leading controller; "" if there is none
-	IsProxy      bool     // the probes go through it, and it stands for the master
+	IsProxy      bool     // the node is a proxy: probes go through it, and it takes the place of the master
 	InSyncSlaves int      // replicas that could take the master's place
 }
 

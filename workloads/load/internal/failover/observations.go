@@ -18,7 +18,7 @@ import (
 type observations struct {
 	mu         sync.Mutex
 	dueAt      time.Time
-	began      time.Duration // when the observation did
+	began      time.Duration // when the observation began
 	targetAddr string        // "" unless the fault hits a replica
 	master     string        // address of the master before the fault; "" if unknown
 	unprobed   bool          // only the load is observed
@@ -49,7 +49,7 @@ type observations struct {
 type consumerTracker struct {
 	*outageTracker
 	highestOffset int64
-	newest        time.Duration // the latest intended time of a message that it has received
+	newest        time.Duration // the latest intended time of a message that the group has received
 }
 
 type groupQueue struct {
@@ -57,12 +57,13 @@ type groupQueue struct {
 	queue driver.Queue
 }
 
-// transition is a step of the recovery. It happened between notBefore, the last poll that did not show it, and at.
+// transition is a step of the recovery. The step happened between notBefore, which is the last poll that did not show
+// the step, and at.
 type transition struct {
 	seen          bool
 	at, notBefore time.Duration
 	detail        string // an address
-	source        string // the log that gave a more precise time; "" if none did
+	source        string // the log that gave a more precise time, or ""
 }
 
 type pollState struct{ lastSent time.Duration } // of the last poll that got a response
@@ -79,7 +80,8 @@ func newObservations(at time.Time, before time.Duration) *observations {
 	}
 }
 
-// recordNextFault records that later outages belong to another fault. This one is watched until its node is back.
+// recordNextFault records that later outages belong to another fault. The current fault is still watched until its
+// node is back.
 func (s *observations) recordNextFault(at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -159,7 +161,7 @@ func (s *observations) recordNoMaster(requested, now time.Duration) {
 func (s *observations) recordReadable(now time.Duration, newest int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if newest != s.readable { // also when there are fewer: a new master may have started with fewer
+	if newest != s.readable { // a lower count is progress too: a new master may have started with fewer messages
 		s.newConsumers.recordServed(now, now, now)
 		s.readable = newest
 	}
@@ -189,11 +191,12 @@ func (s *observations) recordResult(m *driver.Message, r *driver.Result, now tim
 			continue
 		}
 		c := s.consumeTracker(groupQueue{g, queue}, requested)
-		// The message may have come before its acknowledgement. Without an offset, only its age can tell.
+		// The message may have been delivered before its acknowledgement arrived. Without an offset, only the
+		// message's age shows that.
 		switch {
 		case !acked:
-			c.recordRejected(requested, at) // it would have consumed the message
-		case called < s.began: // it may have been delivered unobserved
+			c.recordRejected(requested, at) // the group would have consumed the message
+		case called < s.began: // the message may have been delivered before the observation began
 		case r.Offset > c.highestOffset, s.unprobed && r.Offset < 0 && requested > c.newest+probeInterval:
 			c.recordWaiting(at)
 		}
@@ -264,8 +267,9 @@ func (s *observations) longestWait(now time.Duration) time.Duration {
 	return longest
 }
 
-// Go nodes log stable lines when a controller loses a master, when it elects another, when that one switches role, and
-// when a name server registers it. These times are more precise than polling, and are used where they agree with it.
+// Go nodes log stable lines when a controller loses a master, when the controller elects a new master, when the new
+// master switches its role, and when a name server registers the new master. These times are more precise than
+// polling, and are used if they agree with the polled times.
 
 var logMarkers = []struct {
 	event, with string // the message, and another attribute that must be present
@@ -314,7 +318,7 @@ func (l *nodeLog) read(f func(at time.Time, line string)) {
 	}
 }
 
-// refine replaces polled times by those in the logs.
+// refine replaces polled times with the times in the logs.
 func (s *observations) refine(logs []nodeLog, broker string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// outageTracker finds the longest time in which clients made requests and none was served.
+// outageTracker finds the longest time in which clients made requests and no request was served.
 //
-// An interval between two successful responses is an outage only from the first request in it that had to wait
-// or was rejected. A client may learn of a failure long after others are served again, as when a send to a
-// frozen broker times out, so several intervals are kept.
+// An interval between two successful responses is an outage only from the first request in the interval that had
+// to wait or was rejected. A client may learn of a failure long after other clients are served again, as when a
+// send to a frozen broker times out, so several intervals are kept.
 type outageTracker struct {
 	lastServed    time.Duration
-	waitingSince  time.Duration // earliest unserved request since then, or never
-	waitingUntil  time.Duration // when the last unserved request ended; never if it still waits
+	waitingSince  time.Duration // earliest unserved request since lastServed, or never
+	waitingUntil  time.Duration // when the last unserved request ended; never if a request still waits
 	rejected      bool          // a request was rejected since lastServed
 	longest       []interval    // at most maxIntervals
 	firstRejected []interval    // the first maxIntervals with a rejected request
@@ -22,10 +22,10 @@ type outageTracker struct {
 // interval is the time between two successful responses.
 type interval struct {
 	from, to  time.Duration
-	requested time.Duration // when the earliest request was due that was not served before to
-	called    time.Duration // when the send that ended it was made
-	rejected  bool          // it has a rejected request
-	open      bool          // it had not ended, and a client was rejected or stalled
+	requested time.Duration // due time of the earliest request that was not served before to
+	called    time.Duration // when the send that ended the interval was made
+	rejected  bool          // the interval has a rejected request
+	open      bool          // the interval had not ended, and a client was rejected or stalled
 }
 
 const (
@@ -44,7 +44,7 @@ func (s *interval) begin() time.Duration { return min(s.to, max(s.from, s.reques
 
 // recordServed records a successful response to a request that was sent at called.
 func (s *outageTracker) recordServed(requested, called, now time.Duration) {
-	if now <= s.lastServed { // another response overtook it
+	if now <= s.lastServed { // a later response was already recorded
 		return
 	}
 	s.addInterval(interval{
@@ -53,8 +53,9 @@ func (s *outageTracker) recordServed(requested, called, now time.Duration) {
 	s.lastServed, s.waitingSince, s.waitingUntil, s.rejected = now, never, 0, false
 }
 
-// recordOvertaken records that a request was pending from requested until now, so it waited in every interval that
-// ended meanwhile. After a stall of a proxy, the first response is not that to the oldest request.
+// recordOvertaken records that a request was pending from requested until now, so the request waited in every
+// interval that ended meanwhile. After a stall of a proxy, the first response may not belong to the oldest
+// request.
 func (s *outageTracker) recordOvertaken(requested time.Duration) {
 	for _, list := range [][]interval{s.firstRejected, s.longest} {
 		for i := range list {
@@ -65,7 +66,8 @@ func (s *outageTracker) recordOvertaken(requested time.Duration) {
 	}
 }
 
-// addInterval keeps an interval if it ended after the fault and is among the first rejected or the longest.
+// addInterval keeps an interval if it ended after the fault and is among the first intervals with a rejection or
+// among the longest intervals.
 func (s *outageTracker) addInterval(one interval) {
 	if one.to <= 0 {
 		return
@@ -118,9 +120,9 @@ func (s *outageTracker) currentWait(now time.Duration) time.Duration {
 // maxRequestGap is the longest time between two requests under load: a send that hangs ends after some seconds.
 const maxRequestGap = 5 * time.Second
 
-// mainOutage returns the longest interval that ended after the fault or is still open. One that began before
-// publishedAt, with a rejection or a long wait, takes precedence over later ones, because the immediate effect
-// of a fault matters most.
+// mainOutage returns the longest interval that ended after the fault or is still open. An interval that began
+// before publishedAt, with a rejection or a long wait, takes precedence over later intervals, because the
+// immediate effect of a fault matters most.
 func (s *outageTracker) mainOutage(now, publishedAt time.Duration) (one interval, open bool) {
 	all := slices.Concat(s.firstRejected, s.longest)
 	last := interval{

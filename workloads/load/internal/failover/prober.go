@@ -23,7 +23,7 @@ const (
 )
 
 // prober polls the route and the controller, sends a message to every replica, and reads from the master. Each
-// kind of probe has its own loop, so that one without a response does not delay the others.
+// kind of probe has its own loop, so that a probe without a response does not delay the other kinds.
 type prober struct {
 	cfg    *Config
 	obs    *observations
@@ -41,7 +41,7 @@ func (l *prober) run(ctx context.Context) {
 		l.inFlight[addr] = 0
 	}
 	var loops sync.WaitGroup
-	if l.target.IsProxy { // its routes always name itself
+	if l.target.IsProxy { // a proxy's routes always name the proxy itself
 		l.routedMaster.Store(&l.target.Address)
 	} else {
 		loops.Go(func() { l.repeat(ctx, l.probeRoute) })
@@ -112,8 +112,8 @@ func (l *prober) addReplicas(all []driver.Replica) {
 	}
 }
 
-// probeSends sends a message to every replica. The routed master shows what a new client sees; the others
-// accept the message once they have become master.
+// probeSends sends a message to every replica. The routed master shows what a new client sees; another replica
+// accepts the message once it has become master.
 func (l *prober) probeSends(ctx context.Context) {
 	routed := l.routedMaster.Load()
 	if routed == nil {

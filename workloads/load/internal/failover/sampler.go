@@ -25,7 +25,7 @@ type Sampler struct {
 	acks       recentAcks
 }
 
-// NewSampler returns an inactive sampler. readers is that of Config.
+// NewSampler returns an inactive sampler. For readers, see Config.Readers.
 func NewSampler(readers map[string][]int) *Sampler { return &Sampler{readers: readers} }
 
 // RecordResult records the result of a send.
@@ -40,7 +40,7 @@ func (s *Sampler) RecordResult(m *driver.Message, r *driver.Result, now time.Tim
 	}
 	key := stream{Queue: driver.Queue{Broker: r.Broker, ID: r.Queue}, Group: -1, Outcome: r.Outcome}
 	topic := m.Topic
-	if r.Outcome == driver.Acked && (m.RollsBack() || m.IsDelayed()) { // no consumer waits for it now
+	if r.Outcome == driver.Acked && (m.RollsBack() || m.IsDelayed()) { // no consumer is waiting for this message now
 		topic = ""
 	}
 	if readers := s.readers[topic]; len(readers) > 0 {
@@ -74,7 +74,7 @@ func (s *Sampler) add(key stream, topic string, one sample) {
 	case n == t.first+2:
 		dropped := t.Samples[n-1]
 		one.Called, one.Offset = min(one.Called, dropped.Called), max(one.Offset, dropped.Offset)
-		if key.Outcome != driver.Acked { // its wait counts, whenever it ended
+		if key.Outcome != driver.Acked { // keep the earliest start of the wait, regardless of when the wait ended
 			one.Intended = min(one.Intended, dropped.Intended)
 		} else if key.Delivered { // Called has the oldest message, and Intended the newest
 			one.Intended = max(one.Intended, dropped.Intended)
@@ -84,8 +84,8 @@ func (s *Sampler) add(key stream, topic string, one sample) {
 	t.Samples = append(t.Samples, one)
 }
 
-// Export returns what one of several generators has observed since the last call, for Config.Fetch of the
-// coordinator. The sampler is active from a call with more until one without.
+// Export returns what one of several generators has observed since the last call, for Config.Fetch of the coordinator. A
+// call with more set activates the sampler, and a call without more deactivates it.
 func (s *Sampler) Export(now time.Time, generators int, more bool) ([]byte, error) {
 	s.mu.Lock()
 	if !s.active.Swap(more) {
@@ -111,8 +111,8 @@ type Location struct {
 	Offset     int64
 }
 
-// Locate returns where a message was stored, if it is among the latest that were acknowledged while the sampler
-// was active, and the acknowledgement named a broker. Otherwise it returns nil.
+// Locate returns where a message was stored, if the message is among the latest messages that were acknowledged while
+// the sampler was active, and the acknowledgement named a broker. Otherwise it returns nil.
 func (s *Sampler) Locate(producer int, sequence int64) *Location {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -21,7 +21,7 @@ type user struct {
 	phase   int
 	m       driver.Message
 	think   *random.Sampler // nil: no think time
-	delay   time.Duration   // before the first send, so that users are out of step
+	delay   time.Duration   // before the first send, to desynchronize the users
 	outcome chan driver.Outcome
 }
 
@@ -75,12 +75,13 @@ func (u *user) sendUnlessStopped() bool {
 	return !u.p.clock.IsStopped() && u.send()
 }
 
-// sleep returns false if the run stops. It uses an ordinary timer, because a precise one occupies a P.
+// sleep returns false if the run stops. It uses an ordinary timer, because a precise sleep occupies a P.
 func (u *user) sleep(d time.Duration) bool {
 	return clock.Sleep(d, u.p.clock.Stopped())
 }
 
-// send sends the next message of the group. Its latency counts from now. It returns false if the phase has none left.
+// send sends the next message of the group. The message's latency counts from now. send returns false if the phase
+// has no messages left.
 func (u *user) send() bool {
 	p := u.p
 	a := p.nextClosed()

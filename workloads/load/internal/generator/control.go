@@ -9,12 +9,12 @@ import (
 	"rmqbench/workloads/load/internal/observation"
 )
 
-// Control has the commands of a generator, in the order of a run. A Generator implements it, and so does the result of
-// Remote. After Stop, commands that would use a client fail with ErrStopped.
+// Control has the commands of a generator, in the order of a run. Generator and the result of Remote implement
+// Control. After Stop, commands that would use a client fail with ErrStopped.
 type Control interface {
 	// Now reads the generator's clock.
 	Now(ctx context.Context) (time.Time, error)
-	// Prepare must precede all of the following commands but Stop.
+	// Prepare must precede all of the following commands except Stop.
 	Prepare(ctx context.Context, p Preparation) error
 	// Join starts a member of a consumer group, without waiting until it owns queues.
 	Join(ctx context.Context, m Member) error
@@ -40,14 +40,15 @@ type Control interface {
 	AwaitSent(ctx context.Context) error
 	// Stop ends the load, waits at most grace for the results of sends, and returns when all clients are closed.
 	Stop(ctx context.Context, grace time.Duration) error
-	// Locate returns where a message was stored that was acknowledged while it sampled, or nil.
+	// Locate returns where a message was stored, or nil unless the message was acknowledged while the generator was
+	// sampling.
 	Locate(ctx context.Context, id MessageID) (*failover.Location, error)
 }
 
 // ErrStopped is the error of a command that came after Stop.
 var ErrStopped = i18n.Errorf("the run was cut short")
 
-// Preparation is what a generator cannot find out without a driver.Admin.
+// Preparation holds what a generator needs to know but cannot determine itself, because it has no driver.Admin.
 type Preparation struct {
 	ClockAhead  time.Duration // of the generator, compared with the coordinator
 	SetupBegan  time.Time
@@ -58,17 +59,18 @@ type Preparation struct {
 
 // Group is the state of a consumer group on the target.
 type Group struct {
-	Guarded bool  // its members must decline the messages of others
-	Backlog int64 // messages that it will get before those of the run; -1 if that is not known
+	Guarded bool  // the members must decline foreign messages
+	Backlog int64 // messages that the group will get before the run's messages; -1 if unknown
 }
 
-// MemberID is the index of a consumer group, and the number of members that it started before this one.
+// MemberID identifies a member by the index of its consumer group, and by the number of members that the group started
+// earlier.
 type MemberID struct{ Group, Number int }
 
 // Member describes a new member.
 type Member struct {
 	MemberID
-	Slowdown float64 // factor of its processing time
+	Slowdown float64 // factor for the member's processing time
 	Together int     // see driver.ConsumerConfig
 }
 

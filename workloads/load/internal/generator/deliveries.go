@@ -13,9 +13,10 @@ import (
 
 const (
 	deliveryReportInterval = 10 * time.Second
-	// maxQueuesApart bounds the queues of a member that have samples of their own.
+	// maxQueuesApart bounds the queues of a member that get separate samples.
 	maxQueuesApart = 64
-	// waitingStride selects the messages for which the clock is read again. It is prime, and so out of step with batches.
+	// waitingStride selects the messages whose waiting time is measured, which takes an extra clock reading. It is prime,
+	// so that the selection does not align with batches.
 	waitingStride = 7
 )
 
@@ -45,7 +46,7 @@ func (m *member) recordTimes(r *driver.Received, id *payload.Identity, at time.T
 	if r.Offset%waitingStride == 0 && !r.Fetched.IsZero() {
 		t.Fetched, t.Waiting = 1, max(0, time.Since(r.Fetched)-processing).Microseconds()
 	}
-	if !r.Stored.IsZero() && !m.readsTransactions { // those are stored again when they are committed
+	if !r.Stored.IsZero() && !m.readsTransactions { // transactional messages are stored again when they are committed
 		t.Stored, t.UntilStored = 1, (r.Stored.UnixNano()-id.Intended)/1000
 		t.MinUntilStored = t.UntilStored
 	}
@@ -70,7 +71,8 @@ func (l *deliveryLog) close() {
 	l.left = true
 }
 
-// deliveryLogs has the logs of a generator's members, until they have left and were reported.
+// deliveryLogs holds the logs of a generator's members. A log is kept until its member has left and the log has been
+// reported.
 type deliveryLogs struct {
 	mu   sync.Mutex
 	logs []*deliveryLog

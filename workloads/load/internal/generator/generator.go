@@ -1,16 +1,16 @@
-// Package generator sends a shard of a plan's messages on schedule, runs the consumers that it is told to run, and
-// reports what it saw. It knows nothing of thresholds, faults or other generators, nor whether its coordinator is in
-// the same process.
+// Package generator sends one shard of a plan's messages on schedule, runs the consumers that the coordinator
+// assigns, and reports its observations. A generator knows nothing about thresholds, faults or other generators, nor
+// whether its coordinator is in the same process.
 //
 // Invariants:
-//   - There is no coordinated omission. The schedule is fixed before the run, and latency counts from the
-//     intended send time. Closed-loop phases are the exception, and results mark them.
-//   - Every send and every delivery is written to the journal. The generator does not decide what a delivery means.
+//   - There is no coordinated omission. The schedule is fixed before the run, and latency counts from the intended
+//     send time. Closed-loop phases are the exception, and results mark these phases.
+//   - Every send and every delivery is written to the journal. The generator does not classify deliveries.
 //   - Sending, recording and receiving do not allocate in the steady state.
 //
-// Concurrency: each producer group has a pacer, a goroutine locked to its thread, which sleeps until the next
-// arrival, sends what is due and records how late it was. Results and deliveries are recorded by whichever
-// goroutine the driver calls from.
+// Concurrency: each producer group has a pacer, which is a goroutine locked to its thread. The pacer sleeps until
+// the next arrival, sends what is due, and records how late each send was. Results and deliveries are recorded by
+// whichever goroutine the driver calls from.
 package generator
 
 import (
@@ -31,7 +31,8 @@ import (
 )
 
 const (
-	// CloseTimeout is how long consumers may take to close, and producers beyond their own timeout.
+	// CloseTimeout is how long a consumer may take to close. A producer may take CloseTimeout longer than its send
+	// timeout.
 	CloseTimeout = 3 * time.Second
 	// AbortGrace is how long an aborted run waits for the results of its sends.
 	AbortGrace = 500 * time.Millisecond
@@ -53,10 +54,10 @@ type shard struct{ index, of int }
 // share returns this shard's part of n items that are distributed round-robin.
 func (s shard) share(n int) int { return (n + s.of - 1 - s.index) / s.of }
 
-// globalIndex converts this shard's n-th item to its index among those of all shards.
+// globalIndex converts the index n within this shard to the index over all shards.
 func (s shard) globalIndex(n int) int { return n*s.of + s.index }
 
-// Generator makes one shard of the load. It implements Control, and is safe for concurrent use.
+// Generator generates one shard of the load. It implements Control, and is safe for concurrent use.
 type Generator struct {
 	cfg      Config
 	shard    shard
@@ -74,7 +75,7 @@ type Generator struct {
 	commands sync.WaitGroup // in progress
 	sending  sync.WaitGroup // pacers
 	watching sync.WaitGroup // for stalls
-	closed   chan struct{}  // after all clients
+	closed   chan struct{}  // closed after all clients have closed
 	shutDown atomic.Bool    // see Close
 }
 
@@ -95,8 +96,8 @@ func New(cfg Config) *Generator {
 	return g
 }
 
-// Close stops the generator if necessary, and restores the settings of the Go runtime. Report fails from then
-// on, so that a coordinator does not take a generator that was shut down for one that has finished.
+// Close stops the generator if necessary, and restores the settings of the Go runtime. Report fails from then on, so
+// that a coordinator does not mistake a shutdown for a normal finish.
 func (g *Generator) Close() {
 	g.shutDown.Store(true)
 	g.stop(AbortGrace)
@@ -104,7 +105,7 @@ func (g *Generator) Close() {
 	g.untune()
 }
 
-// unlessStopped runs a command that Stop must wait for. Its context also ends when the load stops.
+// unlessStopped runs a command that Stop must wait for. The command's context also ends when the load stops.
 func (g *Generator) unlessStopped(ctx context.Context, run func(context.Context) error) error {
 	g.mu.Lock()
 	if g.clock.IsStopped() {
@@ -242,7 +243,7 @@ func (g *Generator) EndPhase(_ context.Context, end PhaseEnd) error {
 // AwaitSent implements Control.
 func (g *Generator) AwaitSent(context.Context) error {
 	g.sending.Wait()
-	g.clock.AwaitLoadEnd() // closed loops send until then
+	g.clock.AwaitLoadEnd() // closed loops send until the end of the load
 	return nil
 }
 

@@ -34,15 +34,15 @@ type group struct {
 	layout      *layout.Layout
 	clock       *clock.Run
 	observer    *observer
-	setupBegan  time.Time // see Preparation, for both
+	setupBegan  time.Time // for this field and the next, see Preparation
 	earlierRuns []uint64
 
 	index  int // in the plan
 	spec   *workloads.Consumer
 	topics *layout.TopicSet
-	tags   []string // that the plan subscribes it to; nil for all
+	tags   []string // the tags that the plan subscribes the group to; nil for all tags
 
-	processes         bool // its handlers take time
+	processes         bool // the group's handlers simulate processing time
 	readsTransactions bool
 
 	pausedUntil atomic.Int64 // a time of the run; 0 before the first pause event
@@ -112,9 +112,9 @@ func (g *group) awaitReady(ctx context.Context, number int, since time.Time) err
 	return nil
 }
 
-// awaitBacklog waits until the members have consumed the messages that were there before, so that those of the run
-// do not queue behind them. Filters and other members hide some of the backlog, and its size may be unknown, so the wait
-// also ends when no more old messages arrive.
+// awaitBacklog waits until the members have consumed the messages that were stored before the run, so that the run's
+// messages do not queue behind them. Filters and other members hide some of the backlog, and the backlog's size may be
+// unknown, so the wait also ends when no more old messages arrive.
 func (g *group) awaitBacklog(ctx context.Context) error {
 	began, copies := time.Now(), int64(len(g.currentMembers()))
 	if !g.spec.Broadcast {
@@ -145,7 +145,7 @@ func (g *group) pauseUntil(at time.Duration) {
 }
 
 // remainingPause returns how much longer the group is paused, by an event or by its regular pauses. In a run without
-// producers it is also paused until the load begins, so that its backlog is measured.
+// producers the group is also paused until the load begins, so that its backlog is measured.
 func (g *group) remainingPause() time.Duration {
 	if g.layout.Plan.ConsumesOnly() && !g.clock.HasStart() {
 		return backlogPollInterval
@@ -179,7 +179,7 @@ func (g *group) leave(number int) error {
 	defer cancel()
 	hurry := time.AfterFunc(processingGrace, m.cancelProcessing)
 	defer hurry.Stop()
-	defer m.cancelProcessing() // stop waiting for its queues
+	defer m.cancelProcessing() // also ends any wait for the member's queues
 	if err := m.consumer.Close(ctx); err != nil {
 		return i18n.Errorf("closing consumer %s: %w", m.name, err)
 	}

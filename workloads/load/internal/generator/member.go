@@ -21,7 +21,7 @@ type member struct {
 	*group
 	subscriber  int // index in the journal
 	name        string
-	slowdown    float64 // factor of its processing time
+	slowdown    float64 // factor for the member's processing time
 	workers     chan *worker
 	consumer    driver.Consumer
 	leaving     chan struct{} // closed when processing must end at once
@@ -61,7 +61,7 @@ func (m *member) handle(r *driver.Received) error {
 	}
 	now := m.clock.Timestamp()
 	id, own, failed := m.recordDelivery(r, now)
-	if !own { // it is not processed, so that it delays no message of the run
+	if !own { // a foreign message is not processed, so that it delays no message of the run
 		if r.Stored.Before(m.setupBegan) {
 			m.oldReceived.Add(1)
 		}
@@ -82,7 +82,8 @@ func (m *member) handle(r *driver.Received) error {
 	return nil
 }
 
-// recordDelivery writes a delivery to the journal. failed reports whether the plan says that the handler fails on it.
+// recordDelivery writes a delivery to the journal. failed reports whether the plan says that the handler fails on
+// this message.
 func (m *member) recordDelivery(r *driver.Received, now time.Time) (id payload.Identity, own, failed bool) {
 	o, inJournal := m.observer, r
 	if m.topics.Count > 0 {
@@ -109,8 +110,8 @@ func (m *member) handleGuarded(r *driver.Received) error {
 		old := !m.clock.HasStart() || r.Stored.Before(m.setupBegan)
 		m.observer.declined.CompareAndSwap(nil, &observation.Declined{Group: m.index, Topic: strings.Clone(r.Topic), Old: old})
 		<-m.leaving // a blocked handler keeps the client from fetching more
-		// A proxy releases a member's messages when it leaves. A poll that is still open would take them again, and
-		// each time costs a delivery attempt.
+		// A proxy releases a member's messages when the member leaves. A poll that is still open would take these
+		// messages again, which costs a delivery attempt each time.
 		m.lingerOnce.Do(func() { time.Sleep(m.layout.PollLinger()) })
 		return driver.ErrDeclined
 	case own && m.tags != nil && !slices.Contains(m.tags, r.Tag):
@@ -119,7 +120,7 @@ func (m *member) handleGuarded(r *driver.Received) error {
 	return m.handle(r)
 }
 
-// reply returns the body of the reply to a request, or nil for the request of somebody else.
+// reply returns the body of the reply to a request, or nil for a request that this run did not send.
 func (m *member) reply(r *driver.Received) []byte {
 	if _, own := payload.SentBy(m.layout.Run, r); !own {
 		return nil
@@ -129,15 +130,15 @@ func (m *member) reply(r *driver.Received) []byte {
 	return make([]byte, int(m.replies.Next()))
 }
 
-// worker simulates processing by sleeping. Each sleep is shortened by the overshoot of the previous one, which
-// keeps the rate right.
+// worker simulates processing by sleeping. Each sleep is shortened by the overshoot of the previous sleep, which
+// keeps the mean processing time correct.
 type worker struct {
 	sampler   *random.Sampler
 	timer     *time.Timer
 	overslept time.Duration
 }
 
-// work returns for how long it has slept.
+// work sleeps for one processing time, and returns how long it slept.
 func (w *worker) work(factor float64, leave <-chan struct{}) time.Duration {
 	d := time.Duration(w.sampler.Next() * factor * float64(time.Microsecond))
 	if d <= 0 || d <= w.overslept {

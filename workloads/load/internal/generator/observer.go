@@ -24,7 +24,7 @@ type observer struct {
 
 	deliveries deliveryLogs
 
-	lastDisconnect atomic.Int64 // see observation.Report, for both
+	lastDisconnect atomic.Int64 // for this field and the next, see observation.Report
 	declined       atomic.Pointer[observation.Declined]
 }
 
@@ -47,8 +47,8 @@ func newObserver(cfg Config, c *clock.Run) *observer {
 	return o
 }
 
-// clientErrors counts failed sends, and the errors that clients retry or skip. Without the latter, a consumer whose every
-// pull is rejected would look like a slow one.
+// clientErrors counts failed sends, and the errors that clients retry or skip. If retried errors were not counted, a
+// consumer whose pulls are all rejected would look like a slow consumer.
 type clientErrors struct {
 	recorder.Errors
 	log      *slog.Logger

@@ -10,8 +10,8 @@ import (
 	"rmqbench/workloads/load/internal/recorder"
 )
 
-// pacer sends the arrivals of one producer group at their intended times. It never skips one, and records how
-// late it was.
+// pacer sends the arrivals of one producer group at their intended times. The pacer never skips an arrival,
+// and records how late each send was.
 //
 // Messages that are due together are flushed together: at high rates, one write per message would cost more
 // than everything else.
@@ -28,11 +28,11 @@ type pacer struct {
 	body       []byte // the shared array
 }
 
-// maxBuffered bounds the sends per flush, because those that become due meanwhile have to wait.
+// maxBuffered bounds the sends per flush, because the sends that become due during a flush have to wait.
 const maxBuffered = 128
 
 // minSleep is the shortest sleep when several messages are due at each wakeup. Waking up for every message
-// would cost so much CPU time, here and at the target, that all would be later than this.
+// would cost so much CPU time, here and at the target, that all messages would be more than minSleep late.
 const minSleep = 100 * time.Microsecond
 
 func newPacer(s *source) *pacer {
@@ -114,7 +114,7 @@ func (p *pacer) flush() {
 	p.unflushed, p.buffered, p.sent = p.unflushed[:0], p.buffered[:0], 0
 }
 
-// send sends arrival a. more reports whether others are due as well.
+// send sends arrival a. more reports whether more arrivals are due as well.
 func (p *pacer) send(a arrival.Arrival, more bool) {
 	if !p.ownsMessage(a.Index) {
 		return
@@ -147,14 +147,14 @@ func (p *pacer) transmit(m *driver.Message, a arrival.Arrival, token any, more b
 	}
 	p.sent++
 	now := p.clock.Elapsed()
-	buffer := free && i.buffered != nil && (more || len(p.unflushed) > 0) // it leaves with the others
+	buffer := free && i.buffered != nil && (more || len(p.unflushed) > 0) // the message is flushed with the others
 	if token == nil && buffer {
 		p.buffered = append(p.buffered, recorder.BufferedSend{Phase: a.Phase, Messages: a.Messages, At: a.At})
 	} else if token == nil {
 		p.lane.RecordLateness(a.Phase, now-a.At, a.Messages)
 	}
 	p.mu.Unlock()
-	if !free { // the sequencer has it, and may have sent it already: do not touch it
+	if !free { // the sequencer owns m and may have sent it already, so do not touch m
 		return
 	}
 	if m.Called = p.clock.Start.Add(now); buffer {

@@ -24,15 +24,15 @@ type producerInstance struct {
 	lane       recorder.Lane
 	producer   driver.Producer
 	buffered   driver.BufferedProducer // nil if the driver cannot send several messages together
-	needsFlush bool                    // it is in pacer.unflushed; used only by the pacer
+	needsFlush bool                    // the instance is in pacer.unflushed; used only by the pacer
 	sequence   int64                   // of the next message; guarded by source.mu
 	nextTopic  int                     // index of the topic of the next send; guarded by source.mu
 
-	_        [64]byte   // results are handled on other CPUs
+	_        [64]byte   // padding, because results are handled on other CPUs
 	resultMu sync.Mutex // is held while a result is recorded; see reporter.cut
 }
 
-// startInstance connects the n-th instance that a producer group has over all shards.
+// startInstance connects instance n of a producer group, counted over all shards.
 func startInstance(ctx context.Context, d driver.Driver, s *source, number, n int) (_ *producerInstance, err error) {
 	p := s.spec
 	i := &producerInstance{
@@ -40,7 +40,7 @@ func startInstance(ctx context.Context, d driver.Driver, s *source, number, n in
 		pool: &messagePool{uncreated: max(1, p.MaxInFlight)}, lane: s.observer.recorder.Lane(number, s.group),
 		nextTopic: n * s.topics.Count / (max(1, p.Count) * s.shard.of), // together, the instances cover the topics evenly
 	}
-	levels := slices.Clone(s.layout.DelayLevels) // drivers turn them into times, which have to be in the target's clock
+	levels := slices.Clone(s.layout.DelayLevels) // drivers convert the levels into times, which must be in the target's clock
 	for k := range levels {
 		levels[k] += i.timerSkew
 	}
@@ -112,8 +112,8 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 	i.pool.put(m)
 }
 
-// heldUntil returns until when the broker is meant to hold a message back, in Unix milliseconds, or 0. It holds a delayed
-// message until it is due, and an undecided half message until it must have checked it.
+// heldUntil returns the time until which the broker should hold a message back, in Unix milliseconds, or 0. The broker
+// holds a delayed message until the due time, and an undecided half message until the transaction check.
 func (i *producerInstance) heldUntil(m *driver.Message, now time.Time) int64 {
 	switch due := payload.DueTime(m, i.layout.DelayLevels); {
 	case m.DelayLevel > 0:
@@ -129,7 +129,7 @@ func (i *producerInstance) heldUntil(m *driver.Message, now time.Time) int64 {
 // messagePool bounds the messages in flight. It is LIFO, so that a reused message is still in the CPU cache and
 // only as many bodies exist as were ever needed at once.
 type messagePool struct {
-	local []*driver.Message // the pacer's stock, refilled in bulk so that it rarely locks
+	local []*driver.Message // the pacer's own list, refilled in bulk so that the pacer rarely takes mu
 
 	mu        sync.Mutex
 	free      []*driver.Message
@@ -138,7 +138,7 @@ type messagePool struct {
 
 const refillSize = 32
 
-// get returns a message, nil when all are in flight. Only the pacer calls it.
+// get returns a message, or nil if all messages are in flight. Only the pacer calls get.
 func (s *messagePool) get() *driver.Message {
 	if !s.isStocked() {
 		return nil

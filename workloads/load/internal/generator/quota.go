@@ -6,9 +6,10 @@ import (
 	"rmqbench/workloads"
 )
 
-// quota counts down this generator's messages of an open-ended phase. That of any other phase is nil, and has no limit.
+// quota counts down this generator's messages of an open-ended phase. The quota of any other phase is nil, which means
+// no limit.
 type quota struct {
-	unsent, pending atomic.Int64  // pending: without a result, sent or not
+	unsent, pending atomic.Int64  // pending counts messages without a result, whether sent or not
 	settled         chan struct{} // closed when nothing is pending
 }
 

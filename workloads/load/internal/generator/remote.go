@@ -65,7 +65,8 @@ func handle[Request any](conn *rpc.Conn, m command[Request], f func(context.Cont
 	m.Handle(conn, func(ctx context.Context, request Request) (rpc.None, error) { return rpc.None{}, f(ctx, request) })
 }
 
-// Remote returns the generator that is served at the other end of conn. Its errors keep only their messages.
+// Remote returns the generator that is served at the other end of conn. Errors from that generator keep their text, but not
+// their type.
 func Remote(conn *rpc.Conn) Control {
 	encoded := new(bytes.Reader)
 	return remote{conn, encoded, gob.NewDecoder(encoded)}

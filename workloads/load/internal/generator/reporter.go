@@ -29,9 +29,9 @@ type reporter struct {
 	journalEnded bool
 	heartbeat    outage.Heartbeat
 
-	// These are set by start.
+	// The following fields are set by start.
 	pacers    []*pacer
-	recording []*sync.Mutex // see cut; those of the pacers come last, so that they wait least
+	recording []*sync.Mutex // see cut; the pacers' locks come last, so that the pacers wait least
 	planned   []*plannedCounter
 	usage     *sysmon.SelfMonitor
 	steps     clock.Steps
@@ -39,7 +39,7 @@ type reporter struct {
 	tcp                sysmon.TCPMonitor
 	lastDeliveries     time.Duration
 	lastSample         time.Duration
-	lateness, measured recorder.Tally // of all phases, and of those after the warm-up
+	lateness, measured recorder.Tally // lateness covers all phases, and measured covers the phases after the warm-up
 }
 
 func newReporter(o *observer, c *clock.Run) *reporter {
@@ -82,7 +82,7 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 	}
 	if r.clock.HasStart() {
 		marks := o.recorder.TakeMarks()
-		r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that it has delayed
+		r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that the stall delayed
 		out.Marks, r.heartbeat.Stalls = append(marks, r.heartbeat.Stalls...), nil
 	}
 	if tallies {
@@ -107,9 +107,10 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 	return out
 }
 
-// cut begins a report. With tallies it is a consistent cut: an arrival or a result is either in all of the journal, the
-// tallies and the errors, or in none, so they agree even if no further report comes. Only the lateness of a buffered send
-// follows later, when it is written. Producers wait meanwhile, so nothing here may take time for each message.
+// cut begins a report. With tallies, the report is a consistent cut: each arrival and each result is either in all of the
+// journal, the tallies and the errors, or in none of them. The three therefore agree even if no further report comes.
+// Only the lateness of a buffered send follows later, when the send is written. Producers are blocked during the cut, so
+// cut must do no work per message.
 func (r *reporter) cut(tallies, closed bool) *observation.Report {
 	o, out := r.observer, new(observation.Report)
 	if tallies {
@@ -173,8 +174,8 @@ type plannedCounter struct {
 	more     bool // next is valid
 }
 
-// newPlannedCounter returns nil with a closed loop, or when shards divide the keys. The planned messages are then those
-// that came due.
+// newPlannedCounter returns nil with a closed loop, or when shards divide the keys. The messages that came due then count
+// as the planned messages.
 func newPlannedCounter(s *source) *plannedCounter {
 	unscheduled := func(p workloads.Phase) bool { return layout.HasClosedLoop(&p, s.spec.Name) || p.OpenEnded() }
 	if slices.ContainsFunc(s.clock.Phases, unscheduled) || s.shard.of > 1 && s.spec.Ordered {

@@ -9,25 +9,26 @@ import (
 	"rmqbench/workloads/load/internal/layout"
 )
 
-const maxSleepers = 32 // pacers that have a P of their own
+const maxSleepers = 32 // limit on the pacers that get their own P
 
-// tuneRuntime keeps the generator's garbage collection and scheduling out of the measured latency. Each pacer
-// holds a P of the Go scheduler while it sleeps, so that it need not queue behind receivers when it wakes up.
+// tuneRuntime keeps the generator's garbage collection and scheduling out of the measured latency. Each pacer holds a
+// P of the Go scheduler while it sleeps, so that the pacer does not queue behind receivers after waking up.
 // GOMAXPROCS is therefore raised by the number of pacers plus one.
 func tuneRuntime(l *layout.Layout) (undo func()) {
 	sleepers := min(len(l.Plan.Producers), maxSleepers)
 	tuning.add(1, sleepers)
 	if l.TotalQueues() > layout.OrdinaryQueues && os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(manyQueuesGCPercent) // undone with the rest
+		debug.SetGCPercent(manyQueuesGCPercent) // undone together with the other settings
 	}
 	return func() { tuning.add(-1, -sleepers) }
 }
 
-// manyQueuesGCPercent applies when the goroutines and buffers of the queues make the live heap large. Collections are
-// then rare without much headroom.
+// manyQueuesGCPercent applies when the goroutines and buffers of the queues make the live heap large. With a large
+// heap, collections are rare even at a low percentage.
 const manyQueuesGCPercent = 100
 
-// tuning is shared by all runs in the process, so that the first to end does not take away the Ps of the others.
+// tuning is shared by all runs in the process, so that the first run to end does not take away the Ps of the other
+// runs.
 var tuning runtimeTuning
 
 type runtimeTuning struct {

@@ -11,32 +11,33 @@ import (
 )
 
 const (
-	// queueingDelay is how much latency a saturating sender adds. It keeps the target's queues filled, and is well below
-	// the 200 ms after which brokers reject what waits there (waitTimeMillsInSendQueue).
+	// queueingDelay is how much latency a saturating sender adds. This delay keeps the target's request queues filled,
+	// and is well below the 200 ms after which brokers reject queued requests (waitTimeMillsInSendQueue).
 	queueingDelay = 40 * time.Millisecond
 	backOffPeriod = time.Second            // how long the window does not grow after a failure
 	maxPass       = 250 * time.Microsecond // how long sends are buffered before a flush
 )
 
-// sendWindow is the congestion control of `arrivals: max`. Like TCP Vegas it adjusts the number of sends in flight
-// once per round, which is as many results as the window is wide: it grows by a quarter while it is used up and the
-// latency is within queueingDelay of the lowest one, and shrinks in proportion above that. A failure takes off a quarter.
+// sendWindow is the congestion control of `arrivals: max`. Like TCP Vegas, it adjusts the number of sends in flight once
+// per round. A round is as many results as the size of the window. The window grows by a quarter while it is full and the
+// latency is within queueingDelay of the lowest latency seen. At a higher latency, the window shrinks in proportion. A
+// failure shrinks the window by a quarter.
 type sendWindow struct {
 	wake chan struct{} // signals a result
 
 	mu                  sync.Mutex
 	size, inFlight      int
-	latency, lowest     time.Duration // mean of the last round, and of the fastest one
+	latency, lowest     time.Duration // mean latency of the last round, and of the fastest round
 	resizedAt, failedAt time.Time     // failedAt: of the last failure that shrank the window
 
 	results int           // in this round
-	sum     time.Duration // of their latencies
+	sum     time.Duration // of the latencies in this round
 	filled  bool          // the window was used up in this round
 
 	results.SendWindow
 }
 
-// acquire counts a send if there is room for it, both in the window and in its producer instance.
+// acquire counts a send if there is room for the send, both in the window and in its producer instance.
 func (w *sendWindow) acquire(instanceHasRoom bool) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -150,6 +151,6 @@ func (p *pacer) saturate(k int) {
 
 func processCPU() time.Duration {
 	var u syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // it fails only for an invalid argument
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // fails only for an invalid argument
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

@@ -7,21 +7,21 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// sequencer sends the messages of a key one at a time: the next one waits until the result of the previous one is
+// sequencer sends the messages of a key one at a time: a message waits until the result of the previous message is
 // known, because two sends in flight may be stored in either order. A message that waits keeps its intended time, so
 // that the wait is part of its latency.
 //
-// Keys are compared by their hashes. Two keys with the same hash wait for each other, which
-// costs a little time and does no harm.
+// Keys are compared by their hashes. Two keys with the same hash wait for each other, which costs a little time and
+// does no harm.
 type sequencer struct {
-	ready chan *driver.Message // messages that may leave now
+	ready chan *driver.Message // messages that may be sent now
 
 	mu   sync.Mutex
 	keys map[uint64]*keyQueue // keys with a message in flight
 	free []*keyQueue
 }
 
-// keyQueue has the messages that wait while one of the same key is in flight.
+// keyQueue has the messages that wait while another message with the same key is in flight.
 type keyQueue struct{ waiting []*driver.Message }
 
 // newSequencer returns a sequencer for at most limit messages, in flight or waiting.
@@ -29,7 +29,7 @@ func newSequencer(limit int) *sequencer {
 	return &sequencer{ready: make(chan *driver.Message, limit), keys: map[uint64]*keyQueue{}}
 }
 
-// acquire reports whether m may leave at once. Otherwise the sequencer sends it later.
+// acquire reports whether m may be sent at once. Otherwise the sequencer sends it later.
 func (o *sequencer) acquire(m *driver.Message) bool {
 	key := payload.KeyHash(m.Key)
 	o.mu.Lock()
@@ -48,7 +48,7 @@ func (o *sequencer) acquire(m *driver.Message) bool {
 	return true
 }
 
-// release records that the result of m is known, and lets the next message of its key go.
+// release records that the result of m is known, and releases the next message with the same key.
 func (o *sequencer) release(m *driver.Message) {
 	key := payload.KeyHash(m.Key)
 	o.mu.Lock()
@@ -66,15 +66,15 @@ func (o *sequencer) release(m *driver.Message) {
 	c.waiting = append(c.waiting[:0], c.waiting[1:]...)
 }
 
-// run sends the messages that may leave, until over is closed. The driver's callback cannot
-// do that, because it must not block.
+// run sends the released messages, until over is closed. The driver's callback cannot send them, because the
+// callback must not block.
 func (o *sequencer) run(send func(*driver.Message), over <-chan struct{}) {
 	for {
 		select {
 		case m := <-o.ready:
 			send(m)
 		case <-over:
-			for len(o.ready) > 0 { // the producers are closed, and report these as not sent
+			for len(o.ready) > 0 { // the producers are closed, and report these messages as not sent
 				send(<-o.ready)
 			}
 			return

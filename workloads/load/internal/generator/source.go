@@ -16,8 +16,8 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// source generates the messages of one producer group and assigns them to its instances. Only the pacer uses
-// it, except in closed-loop phases.
+// source generates the messages of one producer group and assigns them to the group's instances. Only the pacer uses
+// a source, except in closed-loop phases.
 type source struct {
 	layout    *layout.Layout
 	shard     shard
@@ -37,9 +37,9 @@ type source struct {
 	senders         sync.WaitGroup // users and the sequencer
 	sendGate        sync.RWMutex   // held by users while they call a producer
 	producersClosed chan struct{}
-	grace           atomic.Pointer[context.Context] // set by close; when it ends, drivers break their own connections
+	grace           atomic.Pointer[context.Context] // set by close; when the context ends, drivers close their connections
 
-	_                            [64]byte   // results are handled on other CPUs, which read the fields above
+	_                            [64]byte   // padding, because results are handled on other CPUs, which read the fields above
 	mu                           sync.Mutex // is held while an arrival is recorded; see reporter.cut
 	generator                    *payload.Generator
 	firstClosed, closedLoopSends int64
@@ -59,7 +59,7 @@ func newSource(group int, l *layout.Layout, sh shard, c *clock.Run, o *observer,
 	return s
 }
 
-// connect starts the instances. first is the number of the first one in the ledger.
+// connect starts the instances. first is the ledger's producer number for the first instance.
 func (s *source) connect(ctx context.Context, d driver.Driver, first int) error {
 	for n := range max(1, s.spec.Count) {
 		i, err := startInstance(ctx, d, s, first+n, s.shard.globalIndex(n))
@@ -77,7 +77,7 @@ func (s *source) connect(ctx context.Context, d driver.Driver, first int) error 
 
 // close closes the instances after the run has stopped, and returns when every message has its result.
 func (s *source) close(ctx context.Context, log *slog.Logger) {
-	s.sendGate.Lock()   // waits for users that are calling a producer; the others see that the run is over
+	s.sendGate.Lock()   // waits for users that are calling a producer; other users see that the run is over
 	s.sendGate.Unlock() //nolint:staticcheck // the lock is only a barrier
 	s.grace.Store(&ctx)
 	var closing sync.WaitGroup
@@ -94,7 +94,7 @@ func (s *source) close(ctx context.Context, log *slog.Logger) {
 }
 
 // newSchedule returns this generator's part of the arrivals. If keys are kept in order, it returns all arrivals: the
-// generator then picks those whose keys it owns.
+// generator then picks the arrivals whose keys it owns.
 func (s *source) newSchedule() *arrival.Schedule {
 	if s.shard.of > 1 && !s.spec.Ordered {
 		return arrival.NewShardSchedule(s.layout.Plan, s.group, s.shard.index, s.shard.of)
@@ -116,8 +116,8 @@ func (s *source) newSendSchedule() sendSchedule {
 	return s.newSchedule()
 }
 
-// nextClosed returns the next send of a closed loop. As in the schedule, this generator
-// sends its share of the messages or, if keys are kept in order, those whose keys it owns.
+// nextClosed returns the next send of a closed loop. As in the schedule, this generator sends its share of the
+// messages or, if keys are kept in order, the messages whose keys it owns.
 func (s *source) nextClosed() arrival.Arrival {
 	first := s.firstClosed
 	for {
@@ -145,8 +145,8 @@ func (s *source) ownsMessage(index int64) bool {
 	return payload.KeyHash(s.generator.Key(index))>>16%uint64(s.shard.of) == uint64(s.shard.index)
 }
 
-// fill generates arrival a in m. It returns the instance that sends it, and whether it may be sent at once.
-// The caller holds s.mu, so that sequence numbers and send order are decided together.
+// fill generates arrival a in m. It returns the instance that sends m, and whether m may be sent at once. The caller
+// holds s.mu, so that sequence numbers and send order are decided together.
 func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *producerInstance, free bool) {
 	*s.observer.due.At(a.Phase, s.group) += int64(a.Messages)
 	m.Intended = s.clock.Start.Add(a.At)

@@ -1,5 +1,5 @@
 // Package layout derives from a plan what all parts of a run must agree on: the names on the target, the settings of
-// consumers, the numbers of producers, and the times of phases. Each process computes it for itself.
+// consumers, the numbers of producers, and the times of phases. Each process computes the layout for itself.
 package layout
 
 import (
@@ -12,10 +12,10 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// OrdinaryQueues is the number of queues up to which timeouts and polling intervals apply as they are.
+// OrdinaryQueues is the number of queues up to which timeouts and polling intervals are not scaled; see ScaleTimeout.
 const OrdinaryQueues = 2000
 
-// Config has what a Layout follows from. Fields without a comment are those of load.Config.
+// Config holds the inputs of a Layout. Fields without a comment are the same as in load.Config.
 type Config struct {
 	Plan                         *workloads.Plan
 	RunID, Namespace             string
@@ -42,8 +42,8 @@ func New(cfg Config) *Layout {
 	return l
 }
 
-// IsUnknown reports whether one of these broker settings could not be read. The layout then has its default, on which no
-// finding may rest.
+// IsUnknown reports whether any of these broker settings could not be read. The layout then uses the setting's default
+// value, and no finding may depend on that value.
 func (l *Layout) IsUnknown(keys ...string) bool {
 	return slices.ContainsFunc(keys, func(key string) bool { value, listed := l.Broker[key]; return listed && value == "" })
 }
@@ -69,8 +69,8 @@ func (l *Layout) MaxSendTimeout() (d time.Duration) {
 	return d
 }
 
-// TransactionCheckDelay is how long a broker may take to check a half message. It scans periodically for those
-// that are old enough; rounds is the number of scans to allow for, normally 1.
+// TransactionCheckDelay is how long a broker may take to check a half message. The broker scans periodically for half
+// messages that are old enough; rounds is the number of scans to allow for, normally 1.
 func (l *Layout) TransactionCheckDelay(rounds int) time.Duration {
 	setting := func(key string, normal int64) time.Duration {
 		if n, err := strconv.ParseInt(l.Broker[key], 10, 64); err == nil {
@@ -81,7 +81,7 @@ func (l *Layout) TransactionCheckDelay(rounds int) time.Duration {
 	return setting("transactionTimeOut", 6_000) + time.Duration(rounds)*setting("transactionCheckInterval", 30_000)
 }
 
-// HasClosedLoop reports whether a phase has a closed loop for a producer group or, with "", for any.
+// HasClosedLoop reports whether a phase has a closed loop for a producer group or, with "", for any producer group.
 func HasClosedLoop(p *workloads.Phase, producer string) bool {
 	return slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool {
 		return a.Process == workloads.Closed && (producer == "" || a.Producer == producer)

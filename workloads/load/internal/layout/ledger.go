@@ -24,8 +24,8 @@ func (l *Layout) Producers() (n int) {
 	return n
 }
 
-// ledgerProducers lists the producer instances of all generators, one after the other. If some producer groups are
-// ordered, only those are checked for order.
+// ledgerProducers lists the producer instances of all generators, generator by generator. If some producer groups
+// are ordered, only these groups are checked for order.
 func (l *Layout) ledgerProducers() []ledger.Producer {
 	var all []ledger.Producer
 	ordered := slices.ContainsFunc(l.Plan.Producers, func(p workloads.Producer) bool { return p.Ordered })
@@ -78,8 +78,8 @@ func ChecksOrder(plan *workloads.Plan) bool {
 		slices.ContainsFunc(plan.Producers, func(p workloads.Producer) bool { return p.Ordered })
 }
 
-// matcher returns a function that reports whether a group should receive a message. It is nil if the
-// group has no SQL expression, or one that only a broker can evaluate because it uses system properties.
+// matcher returns a function that reports whether a group should receive a message. The result is nil if the group
+// has no SQL expression, or if the expression uses system properties, which only a broker can evaluate.
 func (l *Layout) matcher(group *workloads.Consumer) func(tag string, properties []driver.Property) bool {
 	if group.SQL == "" || l.CompileSQL == nil {
 		return nil

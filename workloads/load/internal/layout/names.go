@@ -49,7 +49,7 @@ func (l *Layout) ProducerGroup(p *workloads.Producer) string {
 	return l.Name("producer-" + p.Name)
 }
 
-// RunMark is the end of the names of all members of the run, in every generator.
+// RunMark returns the suffix of the names of all members of the run, which is the same in every generator.
 func (l *Layout) RunMark() string { return fmt.Sprintf("-%08x", uint32(l.Run)) }
 
 // Hash returns the FNV-1a hash of s.

@@ -21,14 +21,14 @@ const (
 // concurrent use.
 //
 // Phases follow each other without a break. An open-ended phase (workloads.Phase.OpenEnded) ends when its last message
-// has a result, which moves all later phases forward. Until then it counts with its upper bound, so a time that has
-// passed never changes its phase.
+// has a result, and all later phases then begin earlier. Until then, the phase is assumed to last its maximum
+// duration, so a time in the past never moves to another phase.
 type Timeline struct {
 	Phases []workloads.Phase
 
 	consumers []workloads.Consumer
 	planned   []time.Duration                 // the edges if all phases take their whole Duration
-	edges     atomic.Pointer[[]time.Duration] // when each phase begins, and the last one ends
+	edges     atomic.Pointer[[]time.Duration] // when each phase begins, and when the last phase ends
 	stoppedAt atomic.Int64
 }
 
@@ -50,10 +50,10 @@ func NewTimeline(plan *workloads.Plan) *Timeline {
 // HasDrain reports whether the last phase is a drain.
 func (t *Timeline) HasDrain() bool { return len(t.Phases) > 0 && t.Phases[len(t.Phases)-1].Drain }
 
-// From returns when phase i begins, as far as that is known. i may be the number of phases.
+// From returns when phase i begins, as far as is known so far. i may be the number of phases.
 func (t *Timeline) From(i int) time.Duration { return (*t.edges.Load())[i] }
 
-// To returns when phase i ends, as far as that is known.
+// To returns when phase i ends, as far as is known so far.
 func (t *Timeline) To(i int) time.Duration { return t.From(i + 1) }
 
 // Shift returns how much earlier than planned phase i begins.
@@ -102,7 +102,8 @@ func (t *Timeline) LoadEnd() time.Duration {
 	return t.From(len(t.Phases))
 }
 
-// Shorten ends phase i at a time, and reports false if it is over by then. Calls must not overlap.
+// Shorten ends phase i at the time end. It returns false if the phase is already over at that time. Calls must not
+// overlap.
 func (t *Timeline) Shorten(i int, end time.Duration) bool {
 	edges := slices.Clone(*t.edges.Load())
 	saved := edges[i+1] - max(end, edges[i]+time.Millisecond) // results count in milliseconds
@@ -121,7 +122,7 @@ func (t *Timeline) Truncate(at time.Duration) {
 	t.stoppedAt.CompareAndSwap(math.MaxInt64, int64(max(0, at)))
 }
 
-// StoppedAt returns the time of Truncate, and before that the highest Duration.
+// StoppedAt returns the time passed to Truncate, or the maximum Duration if Truncate has not been called.
 func (t *Timeline) StoppedAt() time.Duration { return time.Duration(t.stoppedAt.Load()) }
 
 // Bounds returns when phase i began and ended in a run that has stopped.
@@ -134,8 +135,8 @@ func (t *Timeline) FirstChurn(group int) time.Duration {
 	return t.firstOccurrence(group, func(c *workloads.Consumer) workloads.Every { return c.Churn })
 }
 
-// PauseEnd returns the end of the latest regular pause of a consumer group that has begun at a time, or the lowest
-// Duration. No pause begins in the drain.
+// PauseEnd returns the end of a consumer group's latest regular pause that has begun by at, or the minimum Duration if
+// there is no such pause. No pause begins in the drain.
 func (t *Timeline) PauseEnd(group int, at time.Duration) time.Duration {
 	every := t.consumers[group].Pause
 	if every.Period <= 0 {
@@ -149,7 +150,7 @@ func (t *Timeline) PauseEnd(group int, at time.Duration) time.Duration {
 }
 
 // firstOccurrence returns when a group first takes a periodic action: one period after the warm-up for the first group
-// that has the action, and staggered within that period for the others.
+// that has the action, and staggered within that period for the other groups.
 func (t *Timeline) firstOccurrence(group int, action func(*workloads.Consumer) workloads.Every) time.Duration {
 	earlier := 0
 	for i := range group {

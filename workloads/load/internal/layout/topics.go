@@ -6,8 +6,8 @@ import (
 	"rmqbench/workloads/ledger"
 )
 
-// TopicSet has the topics on the target that one topic of the plan stands for. The rest of the engine treats them as
-// one topic whose queues have the IDs of QueueID.
+// TopicSet has the topics on the target that one topic of the plan stands for. The rest of the engine treats these
+// topics as one topic whose queues have the IDs of QueueID.
 type TopicSet struct {
 	Name  string // on the target, without an index
 	Count int    // see workloads.Topic
@@ -46,7 +46,7 @@ func (t *TopicSet) QueueOf(r *driver.Received) int32 {
 	return t.QueueID(workloads.TopicIndex(t.Name, t.Count, r.Topic), r.Queue)
 }
 
-// Locate returns the topic and the real ID of a queue that has the ledger's ID.
+// Locate returns the topic and the real ID of a queue, given the ledger's ID.
 func (t *TopicSet) Locate(q driver.Queue) (string, driver.Queue) {
 	index, id := ledger.SplitQueueID(int(q.ID))
 	if index == nil {

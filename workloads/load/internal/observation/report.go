@@ -19,26 +19,26 @@ type Request struct {
 	EndsInterval bool // the generator samples its resource usage; it implies Tallies
 }
 
-// Report is what a generator has observed since its previous one.
+// Report is what a generator has observed since its previous report.
 type Report struct {
 	Journal *ledger.Entries // nil after the first report with Final
 	Errors  []recorder.ErrorCount
-	Marks   []outage.Mark // of its sends and stalls
+	Marks   []outage.Mark // of the generator's sends and stalls
 	// LastDisconnect is when a connection was last missing or broken, in Unix nanoseconds.
 	LastDisconnect int64
-	// Declined is set once a guarded group has received a message of somebody else.
+	// Declined is set once a guarded group has received a foreign message.
 	Declined *Declined
 
-	// These are set if the request asks for tallies, and with Final.
+	// The following fields are set if the request asks for tallies, and together with Final.
 	Tallies   []byte  // see recorder.Recorder.Export
 	Due       []int64 // messages that came due, by phase and then by producer group
 	Scheduled []int64 // messages that were planned before Request.At, by producer group
 
-	// These describe the interval that the request ends.
+	// The following fields describe the interval that the request ends.
 	Usage *results.NodePoint // nil if it was not measured
 	Steal float64
 
-	// These are as in results.Samples.
+	// The following fields are the same as in results.Samples.
 	Connections map[string]results.Connections
 	SendWindows []results.SendWindow
 	Deliveries  []results.DeliverySample
@@ -46,11 +46,11 @@ type Report struct {
 	Final *Final // set once the generator's clients are closed
 }
 
-// Declined is a foreign message that a member has left to others.
+// Declined is a foreign message that a member has not consumed, so that other consumers can get it.
 type Declined struct {
 	Group int // index in the plan
 	Topic string
-	Old   bool // it may have been stored before the run
+	Old   bool // the message may have been stored before the run
 }
 
 // Final has a generator's totals.
@@ -58,10 +58,10 @@ type Final struct {
 	Usage        results.Generator
 	Lateness     results.Latency // after the warm-up
 	Interference sysmon.Interference
-	ClockStep    time.Duration // the largest step of its wall clock; 0 if there was none
+	ClockStep    time.Duration // the largest step of the generator's wall clock; 0 if there was no step
 }
 
-// GobEncode encodes f as JSON, because gob would turn a percentile of 0 into one that is not known.
+// GobEncode encodes f as JSON, because gob would turn a percentile of 0 into nil, which means unknown.
 func (f *Final) GobEncode() ([]byte, error) { return json.Marshal(f) }
 
 // GobDecode is the inverse of GobEncode.

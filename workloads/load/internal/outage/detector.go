@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	evidenceHorizon = time.Minute // how long after a silence the sends that waited in it may end
-	handoffTime     = time.Second // how long after a change of the route clients may notice it
+	evidenceHorizon = time.Minute // how long after a silence the sends that waited during the silence may still end
+	handoffTime     = time.Second // how long clients may take to notice a change of the route
 )
 
 // Detector turns marks into outages. Its memory does not grow with the length of a run. The zero value is ready for use.
@@ -22,11 +22,11 @@ type Detector struct {
 	pending           []Mark
 	sends, deliveries []*service // by broker, of which the first is results.Unattributed
 	unrouted          []string   // brokers
-	// The latest ticks so far in which a send was acknowledged and in which one ended.
+	// lastAck is the latest tick in which a send was acknowledged, and lastSend the latest tick in which a send ended.
 	lastAck, lastSend time.Duration
 	hasAck            bool
 
-	outages []results.Outage // those that are final
+	outages []results.Outage // the outages that are final
 	totals  map[string]results.OutageTotals
 }
 
@@ -38,7 +38,7 @@ func (d *Detector) Add(marks ...Mark) {
 	}
 }
 
-// AddRouteChange records that the master of a broker changed between two polls. An empty address stands for none.
+// AddRouteChange records that the master of a broker changed between two polls. An empty address means no master.
 func (d *Detector) AddRouteChange(broker, before, after string, since, at time.Duration) {
 	kind := joinedRoute
 	if after == "" {
@@ -50,8 +50,8 @@ func (d *Detector) AddRouteChange(broker, before, after string, since, at time.D
 	}
 }
 
-// Advance replays the ticks that have ended by a time up to which all marks have been added. It returns an event for
-// each outage that it finds to have begun or ended.
+// Advance replays the ticks that have ended by until. All marks up to until must have been added. Advance returns an
+// event for each beginning or end of an outage that it detects.
 func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
 	if d.totals == nil {
 		d.totals = map[string]results.OutageTotals{}
@@ -96,7 +96,8 @@ func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
 	return events
 }
 
-// Finish replays the remaining marks, and returns the last events, Run.Outages and Run.OutageTotals. It is the last call.
+// Finish replays the remaining marks, and returns the last events, Run.Outages and Run.OutageTotals. Finish must be the
+// last call.
 func (d *Detector) Finish() ([]results.LiveEvent, []results.Outage, map[string]results.OutageTotals) {
 	events := d.Advance(never)
 	for _, v := range slices.Concat(d.sends, d.deliveries) {
@@ -126,7 +127,7 @@ func (d *Detector) keep(o results.Outage) {
 func (d *Detector) replay(until time.Duration) {
 	rest := Merge(d.pending)
 	for _, m := range slices.Backward(rest) {
-		if m.Kind == Stalled && m.At+Tick > until { // the results that it has delayed may precede its mark
+		if m.Kind == Stalled && m.At+Tick > until { // the results that the stall delayed may precede the stall's mark
 			until = min(until, m.First)
 		}
 	}
@@ -185,7 +186,7 @@ func (d *Detector) apply(m Mark, lastSend time.Duration) {
 	}
 }
 
-// noteAcks passes a tick with acknowledgements to the services that were silent in it.
+// noteAcks passes a tick with acknowledgements to the services that were silent during that tick.
 func (d *Detector) noteAcks(tick time.Duration) {
 	for _, broker := range d.unrouted {
 		if v := find(d.sends, broker); v != nil && v.served > 0 && v.current().from < tick {
@@ -214,14 +215,14 @@ func find(all []*service, broker string) *service {
 	return nil
 }
 
-// addBroker adds the services of a broker, if a mark at a time is the first to name it.
+// addBroker adds the services of a broker if the broker is new. at is the time of the first mark that names the broker.
 func (d *Detector) addBroker(broker string, at time.Duration) {
 	if find(d.sends, broker) != nil {
 		return
 	}
 	add := func(all []*service, clients string) []*service {
 		first := newSilence(at)
-		if len(all) > 0 && all[0].served == 0 { // what named no broker so far applies to this one
+		if len(all) > 0 && all[0].served == 0 { // the marks so far that named no broker apply to this broker
 			first = *all[0].current()
 		}
 		return append(all, &service{clients: clients, broker: broker, silences: []silence{first}})

@@ -1,9 +1,9 @@
-// Package outage finds the times in which a broker did not serve the load, whatever caused them. docs/reference/results.md
-// has the definition, and the rules here carry its numbers.
+// Package outage finds the times in which a broker did not serve the load, regardless of the cause.
+// docs/reference/results.md has the definition, and the comments here use its rule numbers.
 //
 // Generators condense their results into Marks, a few per broker and tick. Marks may be split, repeated and reordered
-// without changing the result, so those of all stripes and generators are simply concatenated. The Detector replays
-// them in the order of time. Nothing here reads a clock or takes a lock, and times count from the start of the run.
+// without changing the result, so the marks of all stripes and generators are simply concatenated. The Detector replays
+// the marks in time order. Nothing here reads a clock or takes a lock, and times count from the start of the run.
 package outage
 
 import (
@@ -27,21 +27,21 @@ const (
 	Delivered        // a first delivery to a steady group
 	Failed           // any other failure of a send
 	Unreachable      // a send had no connection, or lost it
-	Late             // a send to any broker that was intended for First was called at At
+	Late             // a send to any broker was intended for First, but called at At
 	Stalled          // a generator did not run from First until At
 	leftRoute
 	joinedRoute
 	lostMaster // between First and At
 )
 
-// Mark stands for the observations of one kind, broker and tick.
+// Mark summarizes the observations of one kind, broker and tick.
 type Mark struct {
 	Kind        Kind
 	Broker      string
 	At          time.Duration
-	First, Last time.Duration // the earliest and the latest call of the sends; of deliveries, the intended times
+	First, Last time.Duration // the earliest and the latest call time of the sends; for deliveries, the intended times
 
-	index int // stands for Broker within a Log
+	index int // replaces Broker within a Log
 }
 
 // Log condenses observations into marks. Its zero value is empty. It does not allocate in the steady state.
@@ -66,7 +66,7 @@ func (l *Log) AddResult(broker int, o driver.Outcome, request bool, called, at t
 	l.Add(broker, kind, called, at)
 }
 
-// AddCall records when a send was called. Only one that was late by more than a stall leaves a mark.
+// AddCall records when a send was called. Only a send that was late by more than maxBeatGap leaves a mark.
 func (l *Log) AddCall(intended, called time.Duration) {
 	if called-intended > maxBeatGap {
 		l.Add(0, Late, intended, called)
@@ -98,7 +98,7 @@ func (l *Log) Take(out []Mark, nameOf func(broker int) string) []Mark {
 	return out
 }
 
-// Merge sorts marks in place, and joins those of the same tick, kind and broker.
+// Merge sorts marks in place, and joins the marks of the same tick, kind and broker.
 func Merge(marks []Mark) []Mark {
 	compare := func(a, b Mark) int {
 		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Kind, b.Kind), strings.Compare(a.Broker, b.Broker))
@@ -115,13 +115,13 @@ func Merge(marks []Mark) []Mark {
 	return out
 }
 
-// A generator calls Heartbeat.Beat every BeatInterval. It has stalled if it did not for longer than maxBeatGap.
+// A generator calls Heartbeat.Beat every BeatInterval. A gap of more than maxBeatGap between two calls counts as a stall.
 const (
 	BeatInterval = 50 * time.Millisecond
 	maxBeatGap   = 200 * time.Millisecond
 )
 
-// Heartbeat logs the stalls of a process, during which its sends seem to wait for the broker.
+// Heartbeat logs the stalls of a process, during which sends would wrongly appear to wait for the broker.
 type Heartbeat struct {
 	Stalls []Mark
 	last   time.Duration

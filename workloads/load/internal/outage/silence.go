@@ -10,9 +10,9 @@ import (
 
 const (
 	minLimit     = time.Second
-	limitFactor  = 4  // times the spacing and the usual wait
-	historyTicks = 15 // served ticks of which those two are the medians
-	minTicks     = 5  // fewer failures in a row are scattered errors
+	limitFactor  = 4  // the limit is this multiple of the spacing or of the usual wait
+	historyTicks = 15 // the spacing and the usual wait are medians over this many served ticks
+	minTicks     = 5  // fewer consecutive failed ticks are scattered errors, not an outage
 	// firstLimit applies before a broker's first served tick, while clients connect and the usual wait is unknown. It is
 	// the default send timeout of RocketMQ's clients.
 	firstLimit = 3 * time.Second
@@ -42,14 +42,14 @@ func (c *tickCount) add(at time.Duration) {
 
 func (c *tickCount) isFull() bool { return c.n == minTicks }
 
-// silence is the time between two served ticks, with the evidence that it was an outage.
+// silence is the time between two served ticks, with the evidence for whether that time was an outage.
 type silence struct {
-	span                         // to is never while it lasts
-	demand         span          // in which clients are known to have wanted service
-	resumed        time.Duration // the earliest call that was served at its end
+	span                         // to is never while the silence lasts
+	demand         span          // the time in which clients are known to have made requests
+	resumed        time.Duration // the earliest call that was served at the end of the silence
 	lastTried      time.Duration // the latest call that failed or was diverted
-	lastFailed     time.Duration // the latest tick in which one of those ended
-	lateness       time.Duration // the highest of the sends that were called in a silence of deliveries
+	lastFailed     time.Duration // the latest tick in which such a call ended
+	lateness       time.Duration // the highest lateness of the sends that were called during a silence of deliveries
 	spacing, limit time.Duration
 	longestWait    time.Duration
 	stalled        time.Duration // the sum of the stalls of generators
@@ -74,9 +74,9 @@ const (
 	ended
 )
 
-// addWait records that clients waited, unless they did so outside the silence.
+// addWait records that clients waited, unless the wait was outside the silence.
 func (s *silence) addWait(m Mark) {
-	if m.First >= s.to || m.Kind != Delivered && m.Last < s.from { // later sends have overtaken these
+	if m.First >= s.to || m.Kind != Delivered && m.Last < s.from { // later sends have overtaken the sends of this mark
 		return
 	}
 	wait := span{m.First, m.At}.within(s.span)
@@ -97,7 +97,7 @@ func (s *silence) addWait(m Mark) {
 	}
 }
 
-// extent returns the start and the end that the silence has as an outage, and whether it is open.
+// extent returns the start and the end of the silence if it counts as an outage, and whether that outage is open.
 func (s *silence) extent() (_ span, open bool) {
 	if s.resumed-s.demand.to > s.limit {
 		return s.demand, true
@@ -105,8 +105,8 @@ func (s *silence) extent() (_ span, open bool) {
 	return span{s.demand.from, s.to}, false
 }
 
-// resolution returns by how much the start and the end of the outage are each uncertain. Clients that send in bursts
-// leave a broker untried for much longer than the spacing.
+// resolution returns the uncertainty of the outage's start and end. Clients that send in bursts may not try a broker for
+// much longer than the spacing.
 func (s *silence) resolution() time.Duration {
 	e, open := s.extent()
 	if open || s.failed.n == 0 {
@@ -133,11 +133,12 @@ type sendOutage struct {
 	lastTried time.Duration // as in silence
 }
 
-// isDeliveryOutage applies rules 5 and 6, of which the latter may move the start. sends are the producers' outages.
+// isDeliveryOutage applies rules 5 and 6. Rule 6 may move the start of the outage. sends are the producers' outages.
 func (s *silence) isDeliveryOutage(sends []sendOutage) bool {
 	e, open := s.extent()
 	e.from = s.from
-	if slices.ContainsFunc(sends, func(o sendOutage) bool { return o.within(e).length() > 0 }) { // it may have grown since the last call
+	// The producers' outage may have grown since the last call, so evaluate rule 6 again.
+	if slices.ContainsFunc(sends, func(o sendOutage) bool { return o.within(e).length() > 0 }) {
 		s.followsSends = false
 	}
 	for _, o := range sends {
@@ -152,10 +153,10 @@ func (s *silence) isDeliveryOutage(sends []sendOutage) bool {
 	return s.followsSends || s.acked.isFull() && s.longestWait-max(s.stalled, s.lateness) >= s.limit
 }
 
-// service follows the sends or the deliveries of one broker. Its first silence begins with the run.
+// service follows the sends or the deliveries of one broker. The first silence begins with the run.
 type service struct {
 	clients, broker string
-	silences        []silence // in order: those for which evidence may still come, and then the current one
+	silences        []silence // in order: silences for which evidence may still arrive, and then the current silence
 	served          int
 	gaps, waits     [historyTicks]time.Duration // rings, indexed by served
 }
@@ -167,7 +168,7 @@ func (v *service) isInUse() bool {
 	return v.served > 0 || v.broker != results.Unattributed && v.current().failed.isFull()
 }
 
-// addWait passes a mark to the silences that it overlaps.
+// addWait passes a mark to the silences that the mark overlaps.
 func (v *service) addWait(m Mark) {
 	for i := len(v.silences) - 1; i >= 0 && v.silences[i].to > m.First; i-- {
 		if m.At-v.silences[i].to <= evidenceHorizon {
@@ -176,7 +177,7 @@ func (v *service) addWait(m Mark) {
 	}
 }
 
-// serve ends the current silence, and begins the next one. lastSend is the last earlier tick in which a send ended.
+// serve ends the current silence, and begins the next silence. lastSend is the last earlier tick in which a send ended.
 func (v *service) serve(m Mark, lastSend time.Duration) {
 	s := v.current()
 	gap := m.At - s.from

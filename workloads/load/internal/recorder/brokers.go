@@ -9,7 +9,8 @@ import (
 	"rmqbench/results"
 )
 
-// A broker is a name under which tallies are kept, with its index in the cells of a stripe.
+// A broker is a name under which tallies are kept, together with the name's index in the cells of a
+// stripe.
 type broker struct {
 	name  string // as drivers report it
 	index int
@@ -38,7 +39,8 @@ func newBrokerTable() *brokerTable {
 	return t
 }
 
-// find returns a broker, which it adds if there is room. It does not retain name.
+// find returns the broker with a name. A new broker is added if there is room, and otherwise counts
+// as otherBrokers. find does not retain name.
 func (t *brokerTable) find(name string) broker {
 	known := *t.known.Load()
 	if b, ok := known[name]; ok {

@@ -13,7 +13,7 @@ const (
 	// ErrorGap is the longest pause within a series of errors: the official client retries after 3 s.
 	ErrorGap = 4 * time.Second
 	// maxRejectionKinds bounds the keys with a response code for each Op, because a broker chooses codes and remarks.
-	// All further ones are counted as otherKind, without a code.
+	// All further keys are counted as otherKind, without a code.
 	maxRejectionKinds = 64
 	otherKind         = "other"
 )
@@ -24,7 +24,7 @@ type ErrorKey struct {
 	Code    int32          // the broker's response code; 0 if there was no response
 	Kind    string         // of a rejected send; see driver.Protocol.RejectionKind
 	Outcome driver.Outcome // of a send without a response
-	Closing bool           // the clients were shutting down, which causes errors of its own
+	Closing bool           // the clients were shutting down, which itself causes errors
 }
 
 // ErrorCount has the errors with one key. A series is a sequence of errors without a pause longer than ErrorGap.
@@ -34,11 +34,12 @@ type ErrorCount struct {
 	Rejected int64 // messages in the sends that a broker has rejected
 
 	First, Since, Last time.Time // Since is the start of the latest series
-	// The texts are those of the errors at First and at Since, and of the first one in the second of Last.
+	// FirstText and Text are the texts of the errors at First and at Since. LastText is the text of the first error in
+	// the same second as Last.
 	FirstText, Text, LastText string
 }
 
-// merge adds other to c. It passes each text that it keeps through own.
+// merge adds other to c. Each text that c keeps is passed through own, which may copy the text.
 func (c *ErrorCount) merge(other *ErrorCount, own func(string) string) {
 	if c.Count == 0 {
 		c.FirstText = own(other.FirstText)
@@ -64,8 +65,8 @@ func (c *ErrorCount) merge(other *ErrorCount, own func(string) string) {
 }
 
 // Errors counts all failed requests of a run's clients. The verdict, the table of rejections, the timeline, the live
-// output and the reports of generators are views of it. The zero value is ready, and safe for concurrent use.
-// Counting allocates only to keep a text, which is once a second for each key.
+// output and the reports of generators are all derived from these counts. The zero value is ready, and safe for
+// concurrent use. Counting allocates only to store a text, which happens once a second for each key.
 type Errors struct {
 	mu     sync.Mutex
 	counts []ErrorCount      // in the order of their first occurrence, and never removed
@@ -73,13 +74,13 @@ type Errors struct {
 	coded  map[driver.Op]int // the number of keys with a response code
 }
 
-// Add counts one failed request, in which a broker has rejected a number of messages, and returns the total for its key.
-// text and key.Kind may be part of a driver's buffer.
+// Add counts one failed request, and returns the total for the request's key. rejected is the number of messages that a
+// broker rejected in the request. text and key.Kind may alias a driver's buffer.
 func (e *Errors) Add(key ErrorKey, text string, rejected int64, at time.Time) ErrorCount {
 	return e.Merge(ErrorCount{key, 1, rejected, at, at, at, text, text, text})
 }
 
-// Merge is Add for several errors, such as those that a generator reports.
+// Merge is like Add for several errors, such as the errors that a generator reports.
 func (e *Errors) Merge(c ErrorCount) ErrorCount {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -127,7 +128,7 @@ func (c *ErrorCursor) Next(e *Errors) (added []ErrorCount) {
 	return added
 }
 
-// GroupErrors merges the counts for which by returns the same key, and omits those for which it returns false.
+// GroupErrors merges the counts for which by returns the same key, and omits the counts for which by returns false.
 func GroupErrors(counts []ErrorCount, by func(ErrorCount) (ErrorKey, bool)) []ErrorCount {
 	var groups Errors
 	for _, c := range counts {
@@ -139,8 +140,8 @@ func GroupErrors(counts []ErrorCount, by func(ErrorCount) (ErrorKey, bool)) []Er
 	return groups.counts
 }
 
-// ByRequest groups errors for the verdict. Of the failed sends it keeps those that say why a connection failed, because
-// the result shows the others elsewhere.
+// ByRequest groups errors for the verdict. A failed send is kept only if its text says why a connection failed, because
+// the result shows other failed sends elsewhere.
 func ByRequest(c ErrorCount) (_ ErrorKey, judged bool) {
 	disconnected := (c.Outcome == driver.Broken || c.Outcome == driver.Unsent) && c.Text != ""
 	return ErrorKey{Op: c.Op, Code: c.Code}, !c.Closing && (c.Op != driver.OpSend || disconnected)

@@ -1,9 +1,9 @@
 // Package recorder counts outcomes and latencies by phase, stream and broker, where a stream is a producer group or a
-// consumer group. A sample is recorded once, under its broker; totals are added up by whoever collects them.
+// consumer group. A sample is recorded once, under its broker; totals are added up by the collector.
 //
-// Any goroutine may record through a Lane, without allocation in the steady state. Lanes are spread over
-// stripes to limit contention, and one collector goroutine drains the stripes with Recorder.Collect. No sample
-// is dropped or clamped to zero: negative times are counted separately.
+// Any goroutine may record through a Lane, without allocation in the steady state. Lanes are spread over stripes to limit
+// contention, and one collector goroutine drains the stripes with Recorder.Collect. No sample is dropped or clamped to
+// zero: negative times are counted separately.
 package recorder
 
 import (
@@ -19,7 +19,8 @@ import (
 	"rmqbench/workloads/load/internal/outage"
 )
 
-// A stripe holds the measurements of a few goroutines. It is double-buffered, so that they never wait for a merge.
+// A stripe holds the measurements of a few goroutines. A stripe is double-buffered, so that the goroutines never wait for
+// a merge.
 type stripe struct {
 	mu        sync.Mutex
 	current   Grid[[]*Tally] // by broker; nil until first used
@@ -29,12 +30,12 @@ type stripe struct {
 	delivered outage.Log // see tickSlots
 	start     time.Time  // of the run
 	brokers   *brokerTable
-	recent    [64]broker // a cache of brokers, by the last byte of the name, in which they usually differ
+	recent    [64]broker // a cache of brokers, indexed by the last byte of the name, in which names usually differ
 	_         [64]byte   // stripes do not share a cache line
 }
 
 // Deliveries do not come in the order of time, and an outage.Log condenses only consecutive observations of a broker. Each
-// broker therefore has this many numbers in the log, which successive ticks use in turn.
+// broker therefore gets tickSlots indices in the log, and successive ticks use these indices round-robin.
 const tickSlots = 256
 
 func newStripe(phases, streams int, brokers *brokerTable) *stripe {
@@ -53,7 +54,7 @@ func (s *stripe) indexOf(name string) int {
 	return b.index
 }
 
-// tally returns the tally of a broker, which it makes at first use.
+// tally returns the tally of a broker, and creates the tally at first use.
 func (s *stripe) tally(phase, stream, broker int) *Tally {
 	cell := s.current.At(phase, stream)
 	for len(*cell) <= broker {
@@ -65,8 +66,8 @@ func (s *stripe) tally(phase, stream, broker int) *Tally {
 	return (*cell)[broker]
 }
 
-// completions returns where an operation counts for throughput: in the phase in which it completed. due is the tally
-// of its own phase, which is usually the same.
+// completions returns where an operation counts for throughput: in the phase in which it completed. due is the tally of
+// the phase in which the operation was due, which is usually the same phase.
 func (l Lane) completions(due *Tally, phase, completedIn, broker int) *Completions {
 	if completedIn == phase {
 		return &due.Completed
@@ -90,12 +91,12 @@ func (s *stripe) swap() {
 	s.current, s.spare = s.spare, s.current
 }
 
-// Recorder holds the stripes. Each pacer has one of its own.
+// Recorder holds the stripes. Each pacer has its own stripe.
 type Recorder struct {
 	stripes []*stripe
 	pacers  []*stripe
-	all     []*stripe // both of these
-	staged  *stripe   // where Export adds them up
+	all     []*stripe // stripes and pacers together
+	staged  *stripe   // where Export adds up all stripes
 
 	expected Grid[expectedCount] // by phase and consumer group
 }
@@ -143,7 +144,7 @@ func (l Lane) RecordLateness(phase int, d time.Duration, n int) {
 	l.stripe.mu.Unlock()
 }
 
-// RecordFlush records the lateness of sends that left together, at now into the run.
+// RecordFlush records the lateness of sends that were flushed together at the time now of the run.
 func (l Lane) RecordFlush(now time.Duration, sends []BufferedSend) {
 	l.stripe.mu.Lock()
 	for _, s := range sends {
@@ -161,8 +162,8 @@ func (l Lane) RecordDrop(phase, n int) {
 	l.stripe.mu.Unlock()
 }
 
-// RecordResult records the outcome of a send, which became known at now, in phase completedIn. It
-// counts for each message of a batch.
+// RecordResult records the outcome of a send, which became known at now, in phase completedIn. The outcome counts for each
+// message of a batch.
 func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, completedIn int) {
 	latency, service, n := now.Sub(m.Intended), now.Sub(m.Called), int64(m.Messages())
 	l.stripe.mu.Lock()
@@ -200,9 +201,9 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	t.Record(SendService, service, n)
 }
 
-// recordEach records a time for each message of a send, with the time that the message has waited for its batch.
+// recordEach records a time for each message of a send, plus the time that the message has waited for its batch.
 func (t *Tally) recordEach(measure Measure, d time.Duration, m *driver.Message) {
-	if len(m.Batch) == 0 || m.Batch[0].Waited == 0 { // the first one has waited longest
+	if len(m.Batch) == 0 || m.Batch[0].Waited == 0 { // the first message has waited longest
 		t.Record(measure, d, int64(m.Messages()))
 		return
 	}
@@ -314,7 +315,7 @@ func (s *stripe) drain(f func(phase, stream int, broker string, t *Tally)) {
 	})
 }
 
-// BufferedSend is a send that waits for a flush. Its lateness is measured when it is written.
+// BufferedSend is a send that waits for a flush. Its lateness is measured when the send is written.
 type BufferedSend struct {
 	Phase, Messages int
 	At              time.Duration // intended

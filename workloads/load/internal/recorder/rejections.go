@@ -60,7 +60,7 @@ func ListRejections(counts []ErrorCount, p driver.Protocol, start time.Time) []r
 	return out
 }
 
-// explain describes a kind of rejection, including those that the protocol does not know.
+// explain describes a kind of rejection, including kinds that the protocol does not know.
 func explain(p driver.Protocol, key ErrorKey) driver.Explanation {
 	if key == overflow {
 		return driver.Explanation{

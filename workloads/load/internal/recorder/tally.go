@@ -42,13 +42,13 @@ var Latencies = map[string]Measure{
 	results.OpSend: SendLatency, results.OpReply: ReplyLatency, results.OpReceive: ReceiveLatency, results.OpDelivery: DeliveryError,
 }
 
-// Completions counts the operations that succeeded during a phase or window, whichever phase
-// they were due in. All throughput is computed from it.
+// Completions counts the operations that succeeded during a phase or window, whichever phase they were due in. All
+// throughput is computed from these counts.
 type Completions struct {
 	Acked    int64 // messages
 	Bytes    int64 // acknowledged payload
 	Received int64 // first deliveries
-	Delayed  int64 // those of delayed messages among them
+	Delayed  int64 // first deliveries of delayed messages
 
 	ReceivedBytes int64
 }
@@ -68,10 +68,10 @@ type Tally struct {
 	Negative      [numMeasures]int64      // number of times below zero; for DeliveryError, of early messages
 	Outcomes      [driver.NumOutcomes]int64
 	codes         map[int32]int64 // rejections by response code
-	Expected      int64           // deliveries that should come: of acknowledged messages, and of others that were received
-	Delayed       int64           // those of delayed messages among them
+	Expected      int64           // expected deliveries: of acknowledged messages, and of other messages that were received
+	Delayed       int64           // the part of Expected that is delayed messages
 	Received      int64           // first deliveries
-	Untimed       int64           // those of them without a latency; see ledger.FirstDelivery
+	Untimed       int64           // the part of Received that has no latency; see ledger.FirstDelivery
 	AckedBytes    int64           // payload bytes acknowledged
 	Sends         int64           // acknowledged sends, each of a message or a batch
 	ReceivedBytes int64           // payload bytes received
@@ -209,11 +209,11 @@ func (g *Grid[T]) Each(f func(phase, group int, cell *T)) {
 	}
 }
 
-// Histogram counts microseconds in the same buckets as results.NewHistogram, so that Export is lossless. Its
-// pages are allocated on first use, because latencies cluster and a full histogram takes 250 KiB.
+// Histogram counts microseconds in the same buckets as results.NewHistogram, so that Export is lossless. Its pages
+// are allocated on first use, because latencies cluster and a full histogram takes 250 KiB.
 //
-// Page 0 has a bucket for each value below 1024. Page k has the values of k+10 bits; the 10 bits after the
-// leading one select the bucket.
+// Page 0 has a bucket for each value below 1024. Page k has the values of k+10 bits; the 10 bits after the leading
+// 1 bit select the bucket.
 type Histogram struct {
 	pages [numPages]*[pageCounts]int64
 	total int64

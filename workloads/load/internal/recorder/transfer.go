@@ -7,13 +7,14 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// Tallies travel from a generator's Recorder to the coordinator's, where they are added in a stripe as if its own
-// clients had recorded them. Numbers are varints. A page of a histogram is a list of byte pairs, the distance from the
-// previous bucket and a count, so its cost depends on the buckets in use. Larger values take several pairs.
+// Tallies travel from a generator's Recorder to the coordinator's, where they are added in a stripe as if the
+// coordinator's own clients had recorded them. Numbers are varints. A page of a histogram is a list of byte pairs, the
+// distance from the previous bucket and a count, so the size of a page depends on the buckets in use. Larger values
+// take several pairs.
 
 var errMalformed = i18n.Errorf("the measurements are malformed")
 
-// Export encodes the tallies that Cut has set aside, and forgets them. It also passes each to visit.
+// Export encodes the tallies that Cut has set aside, and clears them. It also passes each tally to visit.
 func (r *Recorder) Export(visit func(phase int, t *Tally)) (b []byte) {
 	r.drain(func(phase, stream int, broker string, t *Tally) {
 		r.staged.tally(phase, stream, r.staged.indexOf(broker)).Add(t)
@@ -82,7 +83,7 @@ func appendNumbers(b []byte, all ...int64) []byte {
 	return b
 }
 
-// appendTo appends the total and, unless that is 0, the pairs of every page.
+// appendTo appends the total and, unless the total is 0, the pairs of every page.
 func (h *Histogram) appendTo(b []byte) []byte {
 	if b = appendNumbers(b, h.Count()); h.Count() == 0 {
 		return b
