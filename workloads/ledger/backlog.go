@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// dueStepMillis is the resolution of due times. A step is a Unix time divided by it.
+// dueStepMillis is the resolution of due times. A step is a Unix time in milliseconds divided by dueStepMillis.
 const dueStepMillis = 20
 
-// heldBack counts the outstanding deliveries of a subscriber that are not due yet. Its size depends on the number of
-// steps, and not on that of the messages.
+// heldBack counts the outstanding deliveries of a subscriber that are not due yet. Its memory depends on the number
+// of steps, not on the number of messages.
 type heldBack struct {
-	mu           sync.Mutex // orders the workers of an Import
+	mu           sync.Mutex // serializes the workers of an Import
 	byStep       map[int64]int64
 	current, sum int64 // byStep has only the steps from current on
 }
@@ -25,7 +25,7 @@ func (h *heldBack) add(step, n int64) {
 	}
 }
 
-// countFrom forgets the steps before step, and returns the deliveries of the others.
+// countFrom discards the steps before step, and returns the number of deliveries in the remaining steps.
 func (h *heldBack) countFrom(step int64) int64 {
 	if h.current == 0 {
 		h.current = step
@@ -42,12 +42,12 @@ func (h *heldBack) countFrom(step int64) int64 {
 
 func (v *subscription) holdBack(seq int64, e *sendEntry) {
 	v.account.delays = v.account.delays || e.delayed
-	if v.subscriber.heldBack.add(e.dueStep, 1); !e.delayed { // its delivery will not say when it was due
+	if v.subscriber.heldBack.add(e.dueStep, 1); !e.delayed { // the delivery of a half message does not carry its due time
 		v.undecided[seq] = e.dueStep
 	}
 }
 
-// release undoes holdBack for a message that has arrived, which may be before it was due.
+// release undoes holdBack for a message that has arrived. A message may arrive before it is due.
 func (v *subscription) release(e *receipt) {
 	if step, ok := v.undecided[e.sequence]; ok {
 		delete(v.undecided, e.sequence)
@@ -58,8 +58,8 @@ func (v *subscription) release(e *receipt) {
 	}
 }
 
-// Backlog returns how many of a group's Pending.Deliveries are due at a time, which must not go back, and how many
-// messages the group has received. Its cost depends only on the number of producers.
+// Backlog returns how many of a group's Pending.Deliveries are due at now, and how many messages the group has
+// received. now must not decrease between calls. The cost depends only on the number of producers.
 func (l *Ledger) Backlog(group int, now time.Time) (due, received int64) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()

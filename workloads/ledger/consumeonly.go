@@ -10,20 +10,22 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// A run without producers accounts for the messages of others. It knows no acknowledgements, so it has no accounts, and
-// nothing is expected or lost. A message of another rmqbench run is recognized by its identity, and any other by its
-// offset. The backlog follows from the ends of the queues, which the coordinator reads from the target.
+// A run without producers accounts for messages that other senders produced. The run sees no acknowledgements, so the
+// ledger has no accounts, and no message is expected or lost. A message of another rmqbench run is recognized by its
+// identity, and any other message by its offset. The backlog is computed from the end offsets of the queues, which the
+// coordinator reads from the target.
 
-// maxSenders bounds the producers of other runs that a subscriber tells apart. Further ones count as other applications.
+// maxSenders bounds how many producers of other runs a subscriber distinguishes. Messages of further producers are treated
+// like messages of other applications.
 const maxSenders = 1 << 16
 
 // consumption is what a subscriber has received in a run without producers.
 type consumption struct {
 	received, identified, duplicated int64
-	gaps                             int64 // -1 unless Finish has counted them
+	gaps                             int64 // -1 unless Finish has counted the gaps
 
 	senders  map[int64]*sender // by senderKey; not saved
-	unproven bool              // some messages may be missing for a reason that is no gap; not saved
+	unproven bool              // missing messages may have a legitimate cause, so gaps cannot be counted; not saved
 }
 
 // sender is a producer of another run.
@@ -35,14 +37,14 @@ type sender struct {
 // sequenceRange has the lowest and the highest sequence number that a queue has delivered.
 type sequenceRange struct{ lowest, highest int64 }
 
-// senderKey has half of the run's hash, and the number of the producer in its low 32 bits.
+// senderKey packs the high 32 bits of the run's hash and the number of the producer into one key.
 func senderKey(id *payload.Identity) int64 {
 	return int64(id.Run>>32<<32 | uint64(uint32(id.Producer)))
 }
 
 func (s *state) consumesOnly() bool { return len(s.accounts) == 0 && len(s.subscribers) > 0 }
 
-// recordDeliveryOfOthers is RecordDelivery for a run without producers. err is that of payload.IdentityOf.
+// recordDeliveryOfOthers is RecordDelivery for a run without producers. err is the error from payload.IdentityOf.
 func (j *Journal) recordDeliveryOfOthers(v *subscriber, r *driver.Received, id *payload.Identity, err error, at int64) {
 	e := receipt{
 		at: at, sequence: -1, place: location{Offset: r.Offset, Broker: j.brokerIndex(r.Broker), Queue: r.Queue},
@@ -61,7 +63,8 @@ func (j *Journal) recordDeliveryOfOthers(v *subscriber, r *driver.Received, id *
 	s.Unlock()
 }
 
-// recordConsumed applies a receipt of a run without producers. q may be nil. There is one stripe, and so one worker.
+// recordConsumed applies a receipt of a run without producers. q may be nil. Such a run has a single stripe, so only one
+// worker calls recordConsumed.
 func (w *worker) recordConsumed(q *queueState, e *receipt) {
 	v, offset := w.subscribers[e.subscriber], e.place.Offset
 	before := q != nil && offset >= 0 && !q.received.Add(offset)
@@ -101,7 +104,7 @@ func (l *Ledger) reportViolationOfOthers(kind string, e *receipt) {
 	l.addViolation(v)
 }
 
-// senderOf returns the producer of a message, or nil if it has no identity.
+// senderOf returns the producer of a message, or nil if the message has no identity or maxSenders is reached.
 func (c *consumption) senderOf(e *receipt) *sender {
 	if !e.flags.has(hasKey) || uint64(e.sequence) > maxNumber {
 		return nil
@@ -114,7 +117,7 @@ func (c *consumption) senderOf(e *receipt) *sender {
 	return s
 }
 
-// add records a delivery from q, which may be nil, and reports whether it is the first of its message.
+// add records a delivery from q, which may be nil, and reports whether this is the first delivery of the message.
 func (s *sender) add(q *queueState, sequence int64) (first bool) {
 	if q != nil && !q.retry {
 		r := s.byQueue[q]
@@ -128,7 +131,7 @@ func (s *sender) add(q *queueState, sequence int64) (first bool) {
 }
 
 // countGaps returns how many sequence numbers are missing in the range that all of the sender's queues have covered. Below
-// that range the group may have consumed them before the run, and above it they may still be waiting.
+// that range the group may have consumed messages before the run. Above the range, messages may still be waiting.
 func (s *sender) countGaps(consumedAll bool) (missing int64) {
 	from, to, highest := int64(0), int64(math.MaxInt64), int64(0)
 	for q, r := range s.byQueue {
@@ -147,8 +150,8 @@ func (s *sender) countGaps(consumedAll bool) (missing int64) {
 	return missing
 }
 
-// countGaps sets v.consumption.gaps, unless the subscriber need not have received a sender's messages in full and in the
-// order of their queues.
+// countGaps sets v.consumption.gaps. The result is -1 if the subscriber is not guaranteed to receive all of a sender's
+// messages in queue order.
 func (v *subscriber) countGaps() {
 	c := &v.consumption
 	if c.gaps = -1; c.unproven || c.identified == 0 || v.hasFilter() || v.filterUnknown || v.member == popMember && !v.consumedAll {

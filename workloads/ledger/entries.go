@@ -6,23 +6,24 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// Entries is what a Journal recorded between two calls of Take. It can be used once: Ledger.Import and MarshalBinary
-// recycle its buffers.
+// Entries is what a Journal recorded between two calls of Take. An Entries value can be used only once, because
+// Ledger.Import and MarshalBinary recycle its buffers.
 type Entries struct {
-	at         int64 // everything before this time (Unix nanoseconds) is in these entries or in earlier ones
+	at         int64 // everything recorded before this time (Unix nanoseconds) is in this or an earlier Entries
 	final      bool
 	sample     sample
 	generators int           // of the run
 	span       time.Duration // since the previous Take
-	newBrokers []string      // continues the list that the journal's locations index
+	newBrokers []string      // brokers appended to the journal's list, which location.Broker indexes
 	stripes    []stripe      // nil once recycled
 	home       chan []stripe // where recycled stripes go, if there is room
 }
 
-// maxStripes is prime, so that the busiest producers of equal generators do not fall into a few stripes.
+// maxStripes is prime, so that the busiest producers of identically configured generators do not share a few
+// stripes.
 const maxStripes = 31
 
-// stripe has the entries about some of the producers. Stripes are locked and imported independently of each other.
+// stripe holds the entries for a subset of the producers. Each stripe is locked and imported independently.
 type stripe struct {
 	sends, results []sendEntry
 	receipts       []receipt
@@ -57,10 +58,10 @@ func (e *Entries) recycle() {
 	e.stripes = nil
 }
 
-// sendEntry says the same thing about count consecutive messages of a producer.
+// sendEntry records the same event or result for count consecutive messages of a producer.
 type sendEntry struct {
 	sequence        int64
-	at              location // of the first message, if it was acknowledged; the others follow it
+	at              location // of the first message, if acknowledged; the other messages have consecutive offsets
 	dueStep         int64    // see heldBack; 0 unless the broker holds the acknowledged message back
 	producer, count int32
 	subscriber      int32 // only for kindFiltered
@@ -81,7 +82,7 @@ const (
 	kindFailed
 )
 
-// maxEntryCount bounds sendEntry.count, and so the work that a damaged entry can cause.
+// maxEntryCount bounds sendEntry.count, which limits the work that a corrupt entry can cause.
 const maxEntryCount = 1 << 20
 
 // resembles reports whether two entries agree in the fields that rarely change.
@@ -102,7 +103,8 @@ func appendMerged(all []sendEntry, e *sendEntry) []sendEntry {
 	return append(all, *e)
 }
 
-// receipt is an entry about one message and one subscriber: a delivery or, with handlerFailed, its failure.
+// receipt records that one subscriber received one message or, with the flag handlerFailed, that the handler failed
+// on the message.
 type receipt struct {
 	at                   int64 // Unix nanoseconds
 	sequence             int64
@@ -130,7 +132,7 @@ const (
 	fetchIrregular // the fetch skipped offsets or went backwards
 	fetchMoved
 	isCorrupt
-	isForeign // it belongs to no subscription; isCorrupt or isUnsubscribed may say why
+	isForeign // the message belongs to no subscription; isCorrupt or isUnsubscribed may say why
 	isUnsubscribed
 
 	isRetry = fromRetryTopic | reattempted
@@ -140,8 +142,8 @@ func (f receiptFlags) has(oneOf receiptFlags) bool { return f&oneOf != 0 }
 
 func (f receiptFlags) when(set bool) receiptFlags { return f * receiptFlags(boolToInt(set)) }
 
-// MarshalBinary returns the encoding of e, and recycles e. The entries are coded like the file, with most numbers
-// relative to those of the previous entry. The error is always nil.
+// MarshalBinary returns the encoding of e, and recycles e. The entries are encoded like the ledger file, and most
+// numbers are deltas from the previous entry. The error is always nil.
 func (e *Entries) MarshalBinary() ([]byte, error) {
 	if e.generators > 1 {
 		e.sampleLocations()
@@ -194,7 +196,8 @@ func codeLength[T any](c coder, list *[]T) int {
 	return n
 }
 
-// codeProducer codes a producer that follows last, and whether the fields that rarely change have changed.
+// codeProducer codes a producer number as a delta from last, together with the flag changed, which says whether the
+// rarely changing fields differ from the previous entry. It returns the flag.
 func codeProducer(c coder, producer *int32, last int32, changed bool) bool {
 	n := c.relative(int64(*producer-last)<<1|boolToInt(changed), 0)
 	*producer = last + int32(n>>1)

@@ -32,7 +32,8 @@ var errBadFile = i18n.Errorf("not a ledger that this rmqbench can read")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// A coder visits every field of a state in file order. writer and reader implement it, so the format is defined once.
+// A coder visits every field of a state in file order. writer and reader both implement coder, so the format is
+// defined in one place.
 type coder interface {
 	number(*int64)
 	relative(v, base int64) int64 // codes v as its distance from base, and returns it
@@ -105,7 +106,7 @@ func codeSets(c coder, all ...*SequenceSet) {
 func (s *state) code(c coder) {
 	run, saved := int64(s.run), s.savedAt.UnixNano()
 	codeInts(c, &run, &saved)
-	if s.run != uint64(run) { // saving must not write it, because it is read without a lock
+	if s.run != uint64(run) { // Save must not write s.run, which is read without a lock
 		s.run = uint64(run)
 	}
 	s.savedAt = time.Unix(0, saved).UTC()
@@ -226,7 +227,7 @@ func (l *Ledger) Save(path string, now time.Time) error {
 	return nil
 }
 
-// readStateFS reads the ledger in files. dir is their name in errors.
+// readStateFS reads the ledger file from files. Error messages use dir as the name of the directory.
 func readStateFS(files fs.FS, dir string) (*state, error) {
 	path := filepath.Join(dir, results.LedgerFile)
 	info, err := fs.Stat(files, results.LedgerFile)
@@ -376,7 +377,7 @@ func (c *reader) varint() int64 {
 	return int64(u>>1) ^ -int64(u&1) // zigzag
 }
 
-// relative decodes the usual one to four bytes itself, because a coordinator reads millions of them a second.
+// relative decodes varints of one to four bytes inline, because a coordinator reads millions of varints per second.
 func (c *reader) relative(_, base int64) int64 {
 	const moreBits = 0x80808080
 	if len(c.b) <= 4 || binary.LittleEndian.Uint32(c.b)&moreBits == moreBits {

@@ -11,22 +11,24 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// A round is imported stripe by stripe: first the sends and results of all generators, and then their receipts in order
-// of time. The checks of a queue do not depend on the order of the stripes, because they relate only deliveries of the
-// same offset to each other. For the same reason the receipts need no sorting if each is about another message and no
-// order is checked. That is the usual case, and the order of the journals makes better use of the CPU caches.
+// A round is imported stripe by stripe: first the sends and results of all generators, and then the receipts in time
+// order. The checks of a queue do not depend on the order of the stripes, because these checks only compare deliveries of
+// the same offset. For the same reason, the receipts need no sorting if each receipt is for a different message and order
+// is not checked. This is the usual case, and processing receipts in journal order makes better use of the CPU caches.
 //
-// The journals of a round end at different times, and some may be missing. The watermark (as in stream processing) is
-// the time up to which all generators have reported. The windows of events close by it, and a receipt beyond it is held
-// for a later round if an earlier receipt could still change its meaning:
+// The journals of a round end at different times, and some journals may be missing. The watermark (as in stream
+// processing) is the time up to which all generators have reported. The redelivery window of an event closes when the
+// watermark passes its end. A receipt later than the watermark is held for a later round if an earlier receipt could
+// still change its meaning:
 //
-//   - Handler failures and repeats are held, except for replays.
-//   - A first delivery is counted at once. If it is a retry or its order is checked, the checks are made later, on the
-//     delivery that turns out to be the earliest (subscription.unverified).
-//   - Any receipt is held while its send has not been reported, so that no count ever has to be taken back.
+//   - Handler failures and repeated deliveries are held, except for replays.
+//   - A first delivery is counted at once. If the delivery is a retry or its order is checked, the checks are made later,
+//     on the delivery that turns out to be the earliest (subscription.unverified).
+//   - Any receipt is held until its send has been reported, so that no count ever has to be reverted.
 
 const (
-	// maxHeld bounds the held receipts. Beyond it they are applied without waiting for the watermark.
+	// maxHeld bounds the number of held receipts. Above this limit, receipts are applied without waiting for the
+	// watermark.
 	maxHeld = 1 << 19
 	// never is generatorState.reportedUntil for a generator that will report nothing more.
 	never = math.MaxInt64
@@ -39,11 +41,12 @@ const (
 // generatorState is what the ledger knows about one generator's journal.
 type generatorState struct {
 	reportedUntil int64   // Unix nanoseconds
-	abandoned     bool    // the end of its journal is missing
+	abandoned     bool    // the end of the generator's journal is missing
 	brokers       []int32 // indices of state.brokers, by the journal's index
 }
 
-// translate replaces the journal's index of a broker by the ledger's, and reports whether it was valid.
+// translate replaces the journal's broker index in at with the ledger's index, and reports whether the journal's index
+// was valid.
 func (g *generatorState) translate(at *location) bool {
 	if uint(at.Broker) >= uint(len(g.brokers)) {
 		return false
@@ -54,9 +57,9 @@ func (g *generatorState) translate(at *location) bool {
 
 var errJournal = i18n.Errorf("an entry refers to an unknown producer or broker")
 
-// Import adds a round of entries, indexed by generator, and recycles them. An element is nil if its generator did not
-// respond in time; those of abandoned generators are ignored. Import fails if an entry does not fit the Config, but
-// still adds all others.
+// Import adds a round of entries, indexed by generator, and recycles the entries. An element is nil if its generator did
+// not respond in time. Entries of abandoned generators are ignored. If an entry does not match the Config, Import returns
+// an error, but still adds all other entries.
 func (l *Ledger) Import(round []*Entries) error {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
@@ -83,8 +86,9 @@ func (l *Ledger) Import(round []*Entries) error {
 	return nil
 }
 
-// Abandon records that a generator's final entries will not come. It may have received any message that is missing,
-// so none will count as lost, skipped or not replayed. After the final entries, Abandon does nothing.
+// Abandon records that a generator's final entries will never arrive. That generator may have received any missing
+// message, so no message will count as lost, skipped or not replayed. Abandon does nothing if the final entries were
+// already imported.
 func (l *Ledger) Abandon(generator int) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
@@ -94,7 +98,7 @@ func (l *Ledger) Abandon(generator int) {
 	}
 }
 
-// RecordedUntil reports whether the ledger has everything up to t that it will ever get.
+// RecordedUntil reports whether the watermark has reached t, so that no more entries up to t will arrive.
 func (l *Ledger) RecordedUntil(t time.Time) bool {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
@@ -145,7 +149,8 @@ func (l *Ledger) applyRound(flush bool) {
 	}
 }
 
-// senderOf returns the generator of a producer. Until the first send is reported it may be any, so the worst case counts.
+// senderOf returns the state of a producer's generator. The generator is unknown until the first send is reported, so
+// until then senderOf returns the worst case over all generators.
 func (l *Ledger) senderOf(a *account) generatorState {
 	if a.sender == nil {
 		return generatorState{reportedUntil: l.watermark, abandoned: l.abandoned}
@@ -156,12 +161,12 @@ func (l *Ledger) senderOf(a *account) generatorState {
 // importer is the state of Import.
 type importer struct {
 	generators []generatorState
-	abandoned  bool        // some generator is
+	abandoned  bool        // at least one generator was abandoned
 	watermark  int64       // Unix nanoseconds
 	held       [][]receipt // by stripe
 	workers    []worker
 
-	// These describe the current round.
+	// The following fields describe the current round.
 	round        []*Entries
 	holdAfter    int64 // Unix nanoseconds
 	concurrent   bool  // several workers run, and must lock the queues
@@ -169,7 +174,7 @@ type importer struct {
 	invalidEntry atomic.Bool
 }
 
-// worker imports one stripe at a time, and meanwhile owns its accounts. The fields are reused memory.
+// worker imports one stripe at a time, and has exclusive access to that stripe's accounts. The fields are scratch memory.
 type worker struct {
 	*Ledger
 	order, spare []timedReceipt
@@ -180,7 +185,7 @@ type worker struct {
 	marks     []sequenceMarks // of the stripe's subscriptions that have receipts; see subscription.marksIndex
 }
 
-// sequenceMarks has the sequence numbers of a subscription's receipts, modulo its number of bits.
+// sequenceMarks is a bitmap of the sequence numbers in a subscription's receipts, modulo the size of the bitmap.
 type sequenceMarks struct {
 	of    *subscription
 	words [256]uint64
@@ -249,7 +254,7 @@ func (w *worker) collectReceipts(generator, stripe int, all []receipt) {
 	}
 }
 
-// addReceipt appends e to w.order, and sets needsSort if its position there may matter.
+// addReceipt appends e to w.order, and sets needsSort if the order of the receipts may affect the result.
 func (w *worker) addReceipt(e *receipt) {
 	w.order = append(w.order, timedReceipt{e.at, e})
 	v := w.subscriptionOf(int(e.producer), int(e.subscriber))
@@ -264,8 +269,8 @@ func (w *worker) addReceipt(e *receipt) {
 	*word |= bit
 }
 
-// sortReceipts sorts w.order by time, and keeps the order of equal times. It is a radix sort, because comparing would
-// take longer than the rest of the import.
+// sortReceipts sorts w.order by time, and keeps the order of equal times. It is a radix sort, because a comparison sort
+// would take longer than the rest of the import.
 func (w *worker) sortReceipts() {
 	const digitBits, digits = 9, 1 << 9 // three digits cover a round of 100 ms
 	first, last, sorted := int64(math.MaxInt64), int64(math.MinInt64), true

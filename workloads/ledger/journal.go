@@ -13,9 +13,9 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// Journal collects what one generator sends and receives, until Take hands it over to the Ledger. A generator sees only
-// a part of each producer's deliveries, so the journal does not classify them. For each send, call RecordSend and then
-// RecordResult. A Journal is safe for concurrent use, and recording does not allocate in the steady state.
+// Journal collects what one generator sends and receives, until Take hands the entries over to the Ledger. A generator
+// sees only a part of each producer's deliveries, so the journal does not classify them. For each send, call RecordSend
+// and then RecordResult. A Journal is safe for concurrent use, and recording does not allocate in the steady state.
 type Journal struct {
 	config      Config
 	subscribers []*subscriber
@@ -31,15 +31,15 @@ type Journal struct {
 }
 
 type journalProducer struct {
-	subscribers []*subscriber // of its topic
-	filtering   []*subscriber // those of them that have a filter
+	subscribers []*subscriber // the subscribers of the producer's topic
+	filtering   []*subscriber // the subset that has a filter
 }
 
 type journalStripe struct {
 	sync.Mutex
 	stripe
-	// excluded has the messages in flight that an SQL filter excludes. The filter cannot be evaluated again for the
-	// result, because the memory of the properties may have been reused.
+	// excluded has the messages in flight that an SQL filter excludes. The filter cannot be evaluated again in
+	// RecordResult, because the memory of the properties may have been reused.
 	excluded map[exclusion]bool
 	_        [40]byte // keeps the locks in separate cache lines
 }
@@ -72,7 +72,7 @@ func NewJournal(c Config) *Journal {
 	return j
 }
 
-// SubscriberOf returns the subscriber index of a group member, for RecordDelivery. All members share one,
+// SubscriberOf returns the subscriber index of a group member, for RecordDelivery. All members share the same index,
 // unless the group broadcasts.
 func (j *Journal) SubscriberOf(group, member int) int {
 	subscribers := j.byGroup[group]
@@ -119,8 +119,8 @@ func (j *Journal) RecordResend(m *driver.Message) {
 }
 
 // RecordResult records the result of sending a message or a batch. It returns how many deliveries are expected, one for
-// each group and for each member of a broadcast group, and calls Config.OnExpected for each of them. heldUntil is until
-// when the broker is meant to hold the message back, in Unix milliseconds, or 0.
+// each group and for each member of a broadcast group, and calls Config.OnExpected for each expected delivery.
+// heldUntil is the time until which the broker should hold the message back, in Unix milliseconds, or 0.
 func (j *Journal) RecordResult(m *driver.Message, r *driver.Result, heldUntil int64) (expected int) {
 	e := newSendEntry(kindFailed, m)
 	switch {
@@ -148,7 +148,8 @@ func (j *Journal) RecordResult(m *driver.Message, r *driver.Result, heldUntil in
 	return expected
 }
 
-// takeExclusion reports whether v's filter excludes message i of m, and forgets what RecordSend remembered of it.
+// takeExclusion reports whether v's filter excludes message i of m, and deletes the exclusion that RecordSend stored
+// for the message.
 func (s *journalStripe) takeExclusion(v *subscriber, m *driver.Message, i int) bool {
 	if v.match == nil {
 		return !v.wants(m, i)
@@ -160,8 +161,8 @@ func (s *journalStripe) takeExclusion(v *subscriber, m *driver.Message, i int) b
 
 // RecordDelivery records that a subscriber received a message at a time (Unix nanoseconds). own is false, and id is not
 // valid, if the message is unidentifiable, not of this run, or not of the subscriber's topic and tags. The Ledger may
-// still find that an own message was never sent, or that an SQL filter excludes it. In a run without producers, own is
-// always true.
+// still find that a message with own set was never sent, or is excluded by an SQL filter. In a run without producers,
+// own is always true.
 func (j *Journal) RecordDelivery(sub int, r *driver.Received, at int64) (id payload.Identity, own bool) {
 	id, err := payload.IdentityOf(r)
 	v, named, flags := j.subscribers[sub], &id, isForeign
@@ -206,8 +207,9 @@ func (j *Journal) addDelivery(v *subscriber, r *driver.Received, id *payload.Ide
 	s.Unlock()
 }
 
-// RecordHandlerFailure records that the handler failed on an own delivery, at a time (Unix nanoseconds) not before
-// that of the delivery. The message must then be retried or become a dead letter.
+// RecordHandlerFailure records that the handler failed on a delivery for which RecordDelivery returned own. at is in
+// Unix nanoseconds, and must not precede the time of the delivery. The message must then be retried or become a dead
+// letter.
 func (j *Journal) RecordHandlerFailure(sub int, id payload.Identity, at int64) {
 	s := j.lockStripe(id.Producer)
 	defer s.Unlock()
@@ -228,8 +230,9 @@ func (j *Journal) brokerIndex(name string) int32 {
 	return i
 }
 
-// Take returns what was recorded since the last call, and forgets it. now is the current time in Unix nanoseconds, and
-// final says that nothing more will be recorded. The Ledger must get all of a journal's Entries, in order.
+// Take returns what was recorded since the last call, and empties the journal. now is the current time in Unix
+// nanoseconds, and final says that nothing more will be recorded. The Ledger must get all of a journal's Entries, in
+// order.
 func (j *Journal) Take(now int64, final bool) *Entries {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -237,7 +240,8 @@ func (j *Journal) Take(now int64, final bool) *Entries {
 	if out.reuse(j.recycled); out.stripes == nil {
 		out.stripes = make([]stripe, len(j.stripes))
 	}
-	for i := range j.stripes { // all at once, so that no queue seems to have passed a message of another stripe
+	// Lock all stripes together, so that no queue appears to have skipped a message of another stripe.
+	for i := range j.stripes {
 		j.stripes[i].Lock()
 	}
 	for i := range j.stripes {
@@ -250,11 +254,11 @@ func (j *Journal) Take(now int64, final bool) *Entries {
 	return out
 }
 
-// maxLocationRate bounds the acknowledged locations per second that several generators together report. Remembering and
-// comparing them is the coordinator's most expensive work.
+// maxLocationRate bounds the acknowledged locations per second that several generators together report. Storing and
+// comparing locations is the coordinator's most expensive work.
 const maxLocationRate = 1 << 18
 
-// sampleLocations keeps the results within one generator's share of maxLocationRate.
+// sampleLocations drops locations from the results until the rest fit into one generator's share of maxLocationRate.
 func (e *Entries) sampleLocations() {
 	var n int64
 	for i := range e.stripes {
@@ -262,7 +266,8 @@ func (e *Entries) sampleLocations() {
 			n += int64(r.count)
 		}
 	}
-	d := min(max(e.span, time.Second/10), time.Second) // a short burst is no high rate, and a long journal needs memory
+	// A short burst must not count as a high rate, and a long span must not need much memory.
+	d := min(max(e.span, time.Second/10), time.Second)
 	e.sample = sample(bits.Len(uint(results.PerSecond(n*int64(e.generators), d) / maxLocationRate)))
 	for i := 0; e.sample > 0 && i < len(e.stripes); i++ {
 		merged := e.stripes[i].results[:0]

@@ -1,19 +1,19 @@
-// Package ledger accounts for every message of a run: whether it was acknowledged, and how often and in which
-// order each consumer group received it. It makes the checks of Jepsen's queue checker (jepsen.tests.kafka);
+// Package ledger accounts for every message of a run: whether the message was acknowledged, and how often and in which
+// order each consumer group received it. The package makes the checks of Jepsen's queue checker (jepsen.tests.kafka);
 // RocketMQ has no counterpart.
 //
-// A message is identified by its producer and sequence number (payload.Identity). Each producer has an account,
-// and each account has one subscription for each subscriber of its topic. A subscriber is a consumer group, or
-// one member of a broadcast group.
+// A message is identified by its producer and sequence number (payload.Identity). Each producer has an account, and each
+// account has one subscription for each subscriber of its topic. A subscriber is a consumer group, or one member of a
+// broadcast group.
 //
-// Each generator, including the only one of a local run, records into a Journal. The coordinator takes the Entries of
-// all journals in rounds and imports them into the Ledger, which alone decides what became of a message.
+// Each generator, including the single generator of a local run, records into a Journal. The coordinator takes the
+// Entries of all journals in rounds and imports them into the Ledger. Only the Ledger classifies messages.
 //
 // Invariants:
 //   - Memory depends on what is in flight or missing, not on what was sent (SequenceSet).
 //   - Recording a message does not allocate in the steady state.
-//   - A message is lost only if that is proven; otherwise it is counted as not reached.
-//   - A first delivery is reported once (Config.OnFirst), and is never taken back.
+//   - A message counts as lost only if the loss is proven; otherwise the message counts as not reached.
+//   - A first delivery is reported once (Config.OnFirst), and is never retracted.
 //   - The counts do not depend on the number of generators, except that several generators compare only a sample of the
 //     locations at high rates (maxLocationRate).
 package ledger
@@ -34,54 +34,58 @@ const (
 	maxLocations = 1 << 18
 	// recentLocations is the total size of the tables that hold the latest locations.
 	recentLocations = 1 << 16
-	// maxBrokers bounds the memory that a broker's responses can claim.
+	// maxBrokers bounds the number of broker names, so that faulty responses cannot exhaust memory.
 	maxBrokers = 1 << 10
 )
 
 // Config describes the producers and consumer groups of a run.
 type Config struct {
 	Run       uint64
-	Producers []Producer // indexed by producer number, including those of other generators; without any, see consumeonly.go
+	Producers []Producer // by producer number, for all generators; if empty, see consumeonly.go
 	Groups    []Group
 	Ordered   bool // check per-key order
 	Queues    int  // number of queues on one broker, over all topics; sizes the offset rings
 
-	// SharedTopics means that others send to the topics too. Their messages are counted, but are no violations.
+	// SharedTopics means that other applications send to the topics too. Their messages are counted, but are not
+	// violations.
 	SharedTopics bool
 
 	// Generators is the number of journals, at least 1.
 	Generators int
-	// ClockUncertainty is the most by which the times of two generators may disagree. Deliveries to different generators
-	// that are no further apart are never out of order.
+	// ClockUncertainty is the maximum difference between the clocks of two generators. Two deliveries to different
+	// generators within this time of each other never count as out of order.
 	ClockUncertainty time.Duration
 	// EarlyTolerance is how long before its due time a delayed message may be delivered without counting as early.
 	EarlyTolerance time.Duration
 
-	// The callbacks may be nil. They are called concurrently, not in order of time and with locks held, so they must not
-	// call the journal or the ledger. The ledger calls them from Import, Abandon, BeginRewind and Finish.
+	// The callbacks may be nil. They are called concurrently, in no particular time order, and with locks held, so they
+	// must not call the journal or the ledger. The ledger invokes the callbacks from Import, Abandon, BeginRewind and
+	// Finish.
 
 	// OnFirst is called exactly once for each delivery that counts as received. d is valid only during the call.
 	OnFirst func(d *FirstDelivery)
-	// OnReplay is called for each replayed message, with the time at which it was received (Unix nanoseconds).
+	// OnReplay is called for each replayed message, with the time at which the message was received (Unix nanoseconds).
 	OnReplay func(group int, at int64)
-	// OnExpected is called for each delivery that a group should get. The sender's Journal calls it for acknowledged
-	// messages. The Ledger calls it for received messages whose send had another result, or will never have one.
+	// OnExpected is called for each delivery that a group should get. The sender's Journal calls OnExpected for
+	// acknowledged messages. The Ledger calls OnExpected for received messages whose send was not acknowledged, or will
+	// never have a result.
 	OnExpected func(group, phase int, delayed bool)
 	// OnSkipped is called by Finish for each message that counts as skipped.
 	OnSkipped func(group, phase int, mayBeDelayed bool)
 }
 
-// FirstDelivery is the first delivery of a message to a subscriber: the earliest in the first round that has any.
+// FirstDelivery is the first delivery of a message to a subscriber. It is the earliest delivery in the first round that
+// contains a delivery of the message.
 type FirstDelivery struct {
 	Group, Phase int
-	Worker       int // from 0 to below GOMAXPROCS; concurrent calls of Config.OnFirst differ in it
+	Worker       int // in [0, GOMAXPROCS); concurrent calls of Config.OnFirst have different values
 	Broker       string
 	At           int64 // Unix nanoseconds
-	// Latency is At minus the intended time or, if Delayed, minus the due time. It is truncated to microseconds, and
-	// may be negative.
+	// Latency is At minus the intended time or, if Delayed, minus the due time. Latency is truncated to microseconds,
+	// and may be negative.
 	Latency  time.Duration
 	Delayed  bool
-	Untimed  bool // the message has no identity, and so no Latency; only in a run without producers
+	Untimed  bool // the message has no identity, so Latency is unknown; only in a run without producers
 	Bytes    int  // of the body
 	Priority uint8
 }
@@ -89,13 +93,13 @@ type FirstDelivery struct {
 // Producer describes one producer instance.
 type Producer struct {
 	Topic string
-	// Unordered exempts its messages from the order check.
+	// Unordered exempts the producer's messages from the order check.
 	Unordered bool
 	// MessagesPerKey is the number of messages after which a key can be forgotten, or 0 if unknown. With 1
 	// there is no order to check.
 	MessagesPerKey int
-	// Steps are the tags of a key's messages in order, if each message is tagged with its step. A group that
-	// subscribes to only some of them receives fewer messages per key.
+	// Steps are the tags of a key's messages in order, if each message is tagged with its step. A group that subscribes
+	// to only some of the tags receives fewer messages per key.
 	Steps []string
 }
 
@@ -104,8 +108,8 @@ type Group struct {
 	Name  string
 	Topic string
 	Tags  string // subscription expression
-	// SQL is a filter on properties, used instead of Tags and evaluated with Match. Without Match the ledger cannot
-	// know which messages the group should receive and reports none as lost, but still checks the deliveries.
+	// SQL is a filter on properties, used instead of Tags and evaluated with Match. Without Match the ledger cannot know
+	// which messages the group should receive and reports no message as lost, but still checks the deliveries.
 	SQL   string
 	Match func(tag string, properties []driver.Property) bool
 	// Members is the size of a broadcast group, each member of which should receive every message; 0 for other groups.
@@ -118,8 +122,8 @@ type Group struct {
 
 // Ledger is the live ledger of a run. It is safe for concurrent use.
 type Ledger struct {
-	// callMu serializes the exported methods. All other locks only order the workers of one Import among themselves,
-	// and are taken in this order: subscriber or queueState, topicRings, state.
+	// callMu serializes the exported methods. All other locks only synchronize the workers of one Import, and are taken
+	// in this order: subscriber or queueState, topicRings, state.
 	callMu sync.Mutex
 	state
 	importer
@@ -199,7 +203,8 @@ func (l *Ledger) addAccount(p *Producer) {
 	l.accounts = append(l.accounts, a)
 }
 
-// subscriptionOf returns what a subscriber received from a producer, or nil if either is unknown or their topics differ.
+// subscriptionOf returns what a subscriber received from a producer, or nil if the producer or the subscriber is
+// unknown, or their topics differ.
 func (l *Ledger) subscriptionOf(producer, sub int) *subscription {
 	if uint(producer) < uint(len(l.accounts)) && uint(sub) < uint(len(l.subscribers)) {
 		if a := l.accounts[producer]; a.subIndex[sub] >= 0 {
@@ -220,8 +225,8 @@ func (l *Ledger) forEachSubscription(group int, f func(v *subscription)) {
 	}
 }
 
-// MarkShared records that a group, which does not broadcast, had members outside the run. They may have received any
-// message, so none counts as lost or skipped. Call it after the last delivery.
+// MarkShared records that a non-broadcast group had members outside the run. These members may have received any
+// message, so no message counts as lost or skipped for the group. Call MarkShared after the last delivery.
 func (l *Ledger) MarkShared(group int) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
@@ -262,7 +267,8 @@ func (v *subscriber) messagesPerKey(p *Producer) int {
 	return n
 }
 
-// internBroker returns the index of a name in a list, to which it appends the name if it is new.
+// internBroker returns the index of name in the list, and appends name first if it is new. Once the list has maxBrokers
+// names, new names share the last index.
 func internBroker(all *[]string, name string) int32 {
 	if i := slices.Index(*all, name); i >= 0 {
 		return int32(i)

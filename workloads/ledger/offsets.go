@@ -13,15 +13,15 @@ import (
 	"rmqbench/workloads/payload"
 )
 
-// The consistency checks on offsets; results.Consistency defines what they count.
+// This file has the consistency checks on offsets; results.Consistency defines what the checks count.
 //
-//   - Mismatches: the location in an acknowledgement is compared with that of each subscriber's first delivery.
-//     Whichever comes first waits for the other, in account.locations or subscription.early.
-//   - Conflicts: every acknowledgement and delivery is looked up in an offsetRing. Beyond the ring, a conflict
-//     shows as a new message at an offset that the subscriber has already received, or at the end as a missing
-//     message at such an offset.
+//   - Mismatches: the location in an acknowledgement is compared with the location of each subscriber's first delivery.
+//     The location that arrives first is stored until the other arrives, in account.locations or subscription.early.
+//   - Conflicts: every acknowledgement and delivery is looked up in an offsetRing. For offsets that have left the ring,
+//     a conflict shows as a new message at an offset that the subscriber has already received, or at the end as a
+//     missing message at such an offset.
 //   - Skips: holes in the received offsets, and gaps in the fetch order.
-//   - Backward steps: from the fetch order, which only the driver knows (driver.Fetch). Handlers run
+//   - Backward steps: detected in the fetch order, which only the driver knows (driver.Fetch). Handlers run
 //     concurrently, so the order of deliveries proves nothing.
 //   - Disappeared messages: see Ledger.RecordReadBack.
 
@@ -31,18 +31,19 @@ const (
 	ringBudget       = 1 << 19
 	minRing, maxRing = 1 << 6, 1 << 16
 
-	// A slot has the lap of its offset in the high bits and a message number in the rest.
+	// A slot holds the lap of its offset (the offset divided by the ring size) in the high bits, and a message number in
+	// the low bits.
 	messageBits = 40
 	maxMessage  = 1<<messageBits - 1
 	laps        = 1 << (64 - messageBits)
 )
 
-// sampleBlock is the number of consecutive messages that are sampled together. A sample of single messages would
-// always meet the same queues, because producers use them in turn.
+// sampleBlock is the number of consecutive messages that are sampled together. A sample of single messages would always
+// hit the same queues, because producers use the queues round-robin.
 const sampleBlock = 64
 
-// tracksLocation reports whether a message's location is remembered and compared. That holds for all messages, except
-// when several generators send more than maxLocationRate of them.
+// tracksLocation reports whether a message's location is remembered and compared. All messages are tracked, unless
+// several generators together send more than maxLocationRate messages per second.
 func (a *account) tracksLocation(seq int64) bool { return a.locations.sample.has(seq) }
 
 // sample selects one in 2^n blocks of sequence numbers.
@@ -59,8 +60,8 @@ func (n sample) rank(seq int64) int {
 // concurrent use without a lock: a slot is one word, and is only ever replaced by an offset of a later lap.
 type offsetRing struct {
 	topicQueue
-	slots    []atomic.Uint64 // by offset modulo their number; 0: empty
-	shift    int             // log2 of that number
+	slots    []atomic.Uint64 // indexed by offset modulo len(slots); 0: empty
+	shift    int             // log2 of len(slots)
 	firstLap int64           // the lap that a slot stores as 0
 }
 
@@ -107,7 +108,7 @@ func (l *Ledger) ringsOf(topic string) *topicRings {
 	return l.topics[topic]
 }
 
-// ringShift returns log2 of the slots of each ring, for a run with that many queues on a broker.
+// ringShift returns log2 of the number of slots in each ring, given the number of queues on a broker.
 func ringShift(queues int) int {
 	return bits.Len(uint(min(max(ringBudget/max(1, queues), minRing), maxRing))) - 1
 }
@@ -135,7 +136,7 @@ func (l *Ledger) addRing(t *topicRings, at location) *offsetRing {
 	})
 }
 
-// messageNumber packs an identity into a number from 1, which identityOf unpacks.
+// messageNumber packs an identity into a positive number; identityOf is the inverse.
 func (l *Ledger) messageNumber(a *account, seq int64) uint64 {
 	return uint64(min(seq, maxMessage))*uint64(len(l.accounts)) + uint64(a.producer) + 1
 }
@@ -185,8 +186,8 @@ func violation(kind, group string, o results.Observation) results.Violation {
 
 var noLocation = location{Offset: -1, Broker: -1}
 
-// location returns the location of a delivery in its topic. It is noLocation for a retry, which comes from another
-// topic or is repeated within the client.
+// location returns the location of a delivery in its topic. The result is noLocation for a retry, which comes from
+// another topic or is repeated within the client.
 func (e *receipt) location() location {
 	if e.place.Queue < 0 || e.place.Offset < 0 || e.flags.has(isRetry) {
 		return noLocation
@@ -208,7 +209,7 @@ func (l *Ledger) compareOffsets(v *subscription, seq int64, acked, received loca
 }
 
 // checkFirst checks the location of a first delivery. occupied means that the subscriber has received another message
-// from there.
+// from the same location.
 func (l *Ledger) checkFirst(v *subscription, seq int64, at location, occupied bool) {
 	a := v.account
 	if !occupied && !a.tracksLocation(seq) {
@@ -229,7 +230,8 @@ func (l *Ledger) checkFirst(v *subscription, seq int64, at location, occupied bo
 	}
 }
 
-// setEarlyLocation sets the location with which the acknowledgement of a message will be compared, if it is yet to come.
+// setEarlyLocation sets the location with which the acknowledgement of a message will be compared, if the
+// acknowledgement has not arrived yet.
 func (v *subscription) setEarlyLocation(seq int64, at location) {
 	if v.account.acked.Has(seq) { // faster than the map
 		return
@@ -251,8 +253,8 @@ func (a *account) ackedLocation(seq int64) (at location, ok bool) {
 	return a.locations.Take(seq)
 }
 
-// checkRepeat checks the location of a repeated delivery. before means that this offset was received before. If it was
-// not, the message was stored twice, which is a duplicate and not a mismatch, whichever copy arrived first.
+// checkRepeat checks the location of a repeated delivery. before means that this offset was received before. If before
+// is false, the message was stored twice, which counts as a duplicate and not a mismatch, whichever copy arrived first.
 func (l *Ledger) checkRepeat(v *subscription, seq int64, at location, before bool) {
 	if at.Offset < 0 {
 		return
@@ -273,8 +275,8 @@ func (q *queueState) inOrder(e *receipt) bool {
 	return !e.flags.has(fetchKnown) || e.flags.has(isRetry) || q.fetchOrderKnown && !e.flags.has(fetchIrregular)
 }
 
-// checkFetch checks the order in which a member fetched e. duplicate says that its offset was
-// delivered before, and that no event explains the repetition.
+// checkFetch checks the order in which a member fetched e. duplicate says that the offset of e was delivered before, and
+// that no event explains the repetition.
 func (l *Ledger) checkFetch(q *queueState, e *receipt, duplicate bool) {
 	if q.fetchOrderKnown = true; !e.flags.has(fetchIrregular) {
 		return
@@ -282,7 +284,8 @@ func (l *Ledger) checkFetch(q *queueState, e *receipt, duplicate bool) {
 	if e.gap > 0 && l.subscribers[e.subscriber].contiguous {
 		q.fetchGaps.AddRange(e.place.Offset-e.gap, e.place.Offset)
 	}
-	// Every event of the group opens a window.
+	// Every event of the group opens a window, so a queue with a window has seen an event that may explain the backward
+	// step.
 	if e.place.Offset > e.previous || e.flags.has(fetchMoved) && len(q.windows) > 0 && !duplicate {
 		return
 	}
@@ -292,8 +295,8 @@ func (l *Ledger) checkFetch(q *queueState, e *receipt, duplicate bool) {
 	l.addViolation(step)
 }
 
-// NeedsOffsetRanges reports whether a group may have skipped offsets. Only the broker can then
-// tell which of them retention had deleted.
+// NeedsOffsetRanges reports whether a group may have skipped offsets. In that case only the broker's offset ranges show
+// which of these offsets retention had deleted.
 func (l *Ledger) NeedsOffsetRanges(group int) (needs bool) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
@@ -328,7 +331,8 @@ func (l *Ledger) SetOffsetRanges(group int, ranges map[driver.Queue]driver.Posit
 	return expired
 }
 
-// ifChecked returns n as a count of Consistency. An incomplete check can prove an anomaly, but not its absence.
+// ifChecked returns n as a count of results.Consistency, or nil if n is 0 and the check was incomplete. An incomplete
+// check can prove an anomaly, but cannot prove that there is none.
 func ifChecked(n int64, complete bool) *int64 {
 	if n == 0 && !complete {
 		return nil
@@ -359,8 +363,8 @@ func (s *state) conflictsOf(q topicQueue) *SequenceSet {
 	return &s.conflicts[i].Offsets
 }
 
-// reportReplaced records a conflict for a missing message whose offset the subscriber did receive. This finds
-// conflicts beyond the ring.
+// reportReplaced records a conflict for a missing message whose offset the subscriber did receive. This check finds
+// conflicts at offsets that have left the ring.
 func (f *summarizer) reportReplaced(sub *subscriber, missing results.Violation) {
 	q := topicQueue{sub.topic, missing.Broker, int64(missing.Queue)}
 	if f.conflicts[q] == nil {
@@ -415,9 +419,9 @@ func (f *summarizer) consumerOrder(sub int, q *queueState) (c results.ConsumerOr
 	return c
 }
 
-// holes returns the offsets between the lowest and the highest received one that were neither delivered nor
-// skipped by a rewind. Unless the subscriber consumed everything, offsets that may still be in progress or
-// awaiting a replay are excluded.
+// holes returns the offsets between the lowest and the highest received offset that were neither delivered nor skipped
+// by a rewind. Unless the subscriber consumed everything, offsets that may still be in progress or awaiting a replay are
+// excluded.
 func (q *queueState) holes(consumedAll bool) iter.Seq2[int64, int64] {
 	end := q.highest
 	switch {

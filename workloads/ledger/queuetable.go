@@ -7,17 +7,18 @@ import (
 )
 
 const (
-	// maxQueue bounds the queue IDs of a single topic. Higher IDs are those of QueueID.
+	// maxQueue bounds the queue IDs of a single topic. Higher IDs are produced by QueueID.
 	maxQueue = 1 << 16
-	// topicStride is the range of IDs that each of the topics with a count gets. It exceeds half of
-	// workloads.MaxQueues, and the IDs of that many topics fit in an int32.
+	// topicStride is the size of the ID range for each topic of a topic definition with a count. topicStride exceeds
+	// half of workloads.MaxQueues, and the IDs of MaxQueues topics fit in an int32.
 	topicStride = maxQueue / 2
-	// maxTableQueues bounds the memory that a broker's responses can claim.
+	// maxTableQueues bounds the size of a queueTable, so that faulty responses cannot exhaust memory.
 	maxTableQueues = 1 << 20
 )
 
-// QueueID returns the ID under which the ledger knows a queue of one of the topics with a count. To the ledger, these
-// topics are one topic with all of their queues. Its results have the index of the topic and the real ID again.
+// QueueID returns the ledger's ID for a queue of a topic that a workload defines with a count. The ledger treats all
+// topics of such a definition as one topic that has all their queues. Results show the topic index and the real queue
+// ID again.
 func QueueID(topicIndex int, queue int32) int32 {
 	if topicIndex < 0 || queue < 0 || queue >= topicStride {
 		return -1
@@ -44,7 +45,7 @@ func splitQueueIDs(all []results.Violation) {
 // queueTable maps queues to values. It is a hash table with linear probing that only grows, so that readers need no
 // lock. Writers must be serialized. The zero value is empty.
 type queueTable[T any] struct {
-	slots atomic.Pointer[[]atomic.Pointer[queueEntry[T]]] // a power of two, at most half of them used
+	slots atomic.Pointer[[]atomic.Pointer[queueEntry[T]]] // the length is a power of two; at most half are used
 	used  int
 }
 
@@ -58,7 +59,8 @@ func tableKey(broker, queue int32, retry bool) uint64 {
 	return uint64(broker)<<33 | uint64(boolToInt(retry))<<32 | uint64(uint32(queue))
 }
 
-// findSlot returns the slot that has key, or else the free slot for it, and its entry.
+// findSlot returns the index and the entry of the slot that holds key. If key is absent, it returns the free slot for
+// key, and nil.
 func findSlot[T any](slots []atomic.Pointer[queueEntry[T]], key uint64) (int, *queueEntry[T]) {
 	for at := int(key * 0x9E3779B97F4A7C15 >> 40); ; at++ {
 		at &= len(slots) - 1
@@ -77,7 +79,8 @@ func (t *queueTable[T]) get(key uint64) *T {
 	return nil
 }
 
-// getOrAdd returns the value of key, and calls create if there is none. It returns nil if the table is full.
+// getOrAdd returns the value of key, and adds the result of create if key is absent. It returns nil if the table is
+// full.
 func (t *queueTable[T]) getOrAdd(key uint64, create func() *T) *T {
 	if value := t.get(key); value != nil || t.used == maxTableQueues {
 		return value

@@ -28,8 +28,8 @@ func (a *account) received() *SequenceSet {
 	return all
 }
 
-// RecordReadBack records as disappeared the messages that were received but are not in stored, the content of
-// the topics by producer number.
+// RecordReadBack marks as disappeared the messages that were received but are not in stored. stored is the
+// content of the topics, indexed by producer number.
 func (l *Ledger) RecordReadBack(stored []SequenceSet) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
@@ -94,8 +94,8 @@ func (l *Ledger) ExceedsReadBack() bool {
 	})
 }
 
-// Locate returns what the ledger knows of an acknowledged message that is in no queue any more: whether it
-// was consumed and, if it still remembers, where it was stored.
+// Locate returns what the ledger knows about an acknowledged message that is no longer in any queue: whether
+// the message was consumed, and its location if the ledger still has it.
 func (l *Ledger) Locate(producer int, seq int64) results.Missing {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()

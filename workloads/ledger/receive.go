@@ -37,7 +37,8 @@ func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool) *queu
 }
 
 // recordDelivery records the delivery of a message of this run from q, which may be nil. ahead means that earlier
-// receipts may still come. It returns false if it must be called again when they have.
+// receipts may still arrive. If recordDelivery returns false, it must be called again for e after these receipts
+// have arrived.
 func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahead bool) (done bool) {
 	seq, offset := e.sequence, e.place.Offset
 	first := v.seen.Add(seq)
@@ -113,14 +114,14 @@ func (w *worker) countFirst(v *subscription, e *receipt) {
 	}
 }
 
-// explainRepeat counts a repeated delivery by its cause, and reports whether it has one. before means that the same
-// offset was delivered before.
+// explainRepeat counts a repeated delivery by its cause, and reports whether a cause was found. before means that
+// the same offset was delivered before.
 func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, before bool) bool {
 	seq, retry := e.sequence, e.flags.has(isRetry)
-	if retry && l.abandoned { // the failure may be in entries that never came
+	if retry && l.abandoned { // the handler failure may be in entries that never arrived
 		v.recordHandlerFailure(seq)
 	}
-	isCopy := !retry && !before && q != nil && e.place.Offset >= 0 // so a retry is still to come
+	isCopy := !retry && !before && q != nil && e.place.Offset >= 0 // a copy is not the retry, so a retry is still expected
 	if !isCopy && v.pendingRetries.Remove(seq) && !v.dead.Has(seq) {
 		v.account.pendingRetries--
 	}
@@ -144,7 +145,7 @@ func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, befor
 	return false
 }
 
-// explainByEvent reports whether a rewind or another event explains a repeated offset, and counts it if so.
+// explainByEvent reports whether a rewind or another event explains a repeated offset, and if so counts the repeat.
 func (l *Ledger) explainByEvent(q *queueState, e *receipt) bool {
 	awaited := q.awaitsReplay(e.place.Offset)
 	c := q.takeCause(e.place.Offset)
@@ -154,7 +155,7 @@ func (l *Ledger) explainByEvent(q *queueState, e *receipt) bool {
 	if q.recordRepeat(e.place.Offset); c == causeRewind {
 		q.beginReplay(l.now)
 	}
-	// A message that was in progress at the last rewind may be the replay of an earlier one.
+	// A message that was in progress at the last rewind may be the replay of an earlier rewind.
 	if ofLastRewind := awaited && !q.awaitsReplay(e.place.Offset); ofLastRewind && l.config.OnReplay != nil {
 		l.config.OnReplay(l.subscribers[e.subscriber].group, e.at)
 	}
@@ -215,7 +216,8 @@ func newKeyOrder(perKey int) *keyOrder {
 	return &keyOrder{messagesPerKey: perKey, limit: maxKeys, young: map[uint64]lastOfKey{}}
 }
 
-// check reports whether a message comes in order, or may have if the clocks of two generators differ by uncertainty.
+// check reports whether a message arrived in order. Deliveries to different generators within uncertainty of each
+// other always count as in order, because the clocks may differ by that much.
 func (o *keyOrder) check(e *receipt, uncertainty time.Duration) bool {
 	key := uint64(e.key)
 	if !e.flags.has(hasKey) {
@@ -242,7 +244,7 @@ func (o *keyOrder) check(e *receipt, uncertainty time.Duration) bool {
 	return inOrder
 }
 
-// rotate drops the older generation of keys when the young one is full.
+// rotate drops the older generation of keys when the young generation is full.
 func (o *keyOrder) rotate() {
 	if o.messagesPerKey == 0 && len(o.young) >= o.limit {
 		o.old, o.young = o.young, map[uint64]lastOfKey{}

@@ -8,9 +8,9 @@ import (
 	"rmqbench/results"
 )
 
-// Recover fills in the ledger of a run whose generator died before it wrote its summary, from the file as
-// it was last saved. Nothing counts as lost, because missing messages may have been in transit. A file that
-// cannot be read is added to rec.Problems. Recover does not change other runs.
+// Recover fills in the ledger of a run whose generator died before writing the summary. It uses the last
+// saved ledger file. Nothing counts as lost, because missing messages may have been in transit. An
+// unreadable file is reported in rec.Problems. Recover does nothing for a run that has its summary.
 func Recover(rec *results.Record) {
 	if !rec.Recovered || rec.Run.Ledger.Sent > 0 {
 		return
@@ -27,7 +27,8 @@ func Recover(rec *results.Record) {
 	if rec.Run.Ledger.Groups == nil {
 		rec.Run.Ledger.Groups = []results.GroupLedger{} // an empty list in JSON, not null
 	}
-	// The file does not store whether order was checked, but the timeline counts only what is.
+	// The file does not store whether order was checked, but the timeline has an out-of-order count only if
+	// order was checked.
 	ordered := slices.ContainsFunc(rec.Points, func(p results.Point) bool { _, ok := p.Ledger[results.KindOutOfOrder]; return ok })
 	for i := range rec.Run.Ledger.Groups {
 		rec.Run.Ledger.Groups[i].Unordered = !ordered

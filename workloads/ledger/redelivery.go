@@ -11,29 +11,29 @@ import (
 
 // A repeated delivery is classified by the first of these rules that applies.
 //
-//   - Retried: the handler failed on the message (RecordHandlerFailure), and no retry has arrived since. Each
-//     failure allows one retry. If the message has the same offset as before and the broker does not mark it as
-//     a retry, rewinds and events are considered first, and the retry is still expected. A failed message that
-//     is never retried is lost, unless it is in the dead letter queue or the group had not consumed everything.
-//     A message from another offset that is not marked as a retry was stored twice, and is no retry.
-//   - Replayed: the queue was rewound to this offset or below after the offset had been delivered. Each rewind
-//     allows one more delivery. An offset that is not delivered again counts as not replayed, unless the next
-//     rewind overtook it.
-//   - Redelivered: the offset lies in the window of an event (ExpectRedelivery), such as a rebalance or a
-//     restart. Consumers commit, and brokers persist commits, only every few seconds, so each event allows one
-//     redelivery of the offsets lo < offset ≤ hi. lo is the highest offset received commitDelay before the
-//     event, or −1 if the queue had not been read for that long; after a rewind it is the highest offset
-//     replayed by then. hi is the highest offset received up to RebalanceWindow after the event. A rewind is an
-//     event too, for the messages in progress: those of the last maxOvertaking offsets that had not been
-//     received, and those received until the replay begins or rewindWindow is over. In a POP group an ack may
-//     be lost, after which the broker revives the message through the retry topic. Each event allows one such
-//     delivery per message. Where messages have no offsets, each event allows one repeat of any message within
-//     requeueWindow; a second copy that arrives in that time cannot be told from a redelivery.
-//   - Copied: it comes from another offset, and the client had sent it again (RecordResend).
+//   - Retried: the handler failed on the message (RecordHandlerFailure), and no retry has arrived since. Each failure
+//     allows one retry. If the message has the same offset as before and the broker does not mark it as a retry, rewinds
+//     and events are considered first, and the retry is still expected. A failed message that is never retried is lost,
+//     unless the message is in the dead letter queue or the group had not consumed everything. A message from another
+//     offset that is not marked as a retry was stored twice, and is not a retry.
+//   - Replayed: the queue was rewound to this offset or below after the offset had been delivered. Each rewind allows one
+//     more delivery. An offset that is not delivered again counts as not replayed, unless the next rewind interrupted the
+//     replay.
+//   - Redelivered: the offset lies in the window of an event (ExpectRedelivery), such as a rebalance or a restart.
+//     Consumers commit, and brokers persist commits, only every few seconds, so each event allows one redelivery of the
+//     offsets lo < offset ≤ hi. lo is the highest offset that had been received commitDelay before the event, or −1 if
+//     the queue had not been read for that long. After a rewind, lo is the highest offset that had been replayed by that
+//     time. hi is the highest offset received up to RebalanceWindow after the event. A rewind is also an event for the
+//     messages in progress. These are the messages among the last maxOvertaking offsets that had not been received, and
+//     the messages received until the replay begins or rewindWindow is over. In a POP group an ack may be lost, after
+//     which the broker revives the message through the retry topic. Each event allows one such delivery per message. If
+//     messages have no offsets, each event allows one repeat of any message within requeueWindow; a second copy that
+//     arrives in that time cannot be distinguished from a redelivery.
+//   - Copied: the message comes from another offset, and the client had sent the message again (RecordResend).
 //   - Duplicated: none of the above. Any other message that was stored at two offsets is a duplicate.
 //
-// The ledger keeps the windows of the last MaxEvents events and the last maxRewinds rewinds. Of older rewinds
-// it keeps only the counts.
+// The ledger keeps the windows of the last MaxEvents events and the last maxRewinds rewinds. For older rewinds, the
+// ledger keeps only the counts.
 const (
 	commitDelay     = 20 * time.Second
 	RebalanceWindow = 5 * time.Second
@@ -73,8 +73,8 @@ func (q *queueState) recordRepeat(offset int64) {
 	q.extendWindows(offset)
 }
 
-// extendWindows extends the growing windows to offset. inProgress reports that a rewind has just reset the
-// queue: first deliveries are then of messages that were in progress, and do not advance the position.
+// extendWindows extends the growing windows to offset. inProgress reports that a rewind has just reset the queue: first
+// deliveries then belong to messages that were in progress, and must not advance the position.
 func (q *queueState) extendWindows(offset int64) (inProgress bool) {
 	for i := range q.windows {
 		if w := &q.windows[i]; w.growUntil > 0 {
@@ -85,8 +85,9 @@ func (q *queueState) extendWindows(offset int64) (inProgress bool) {
 	return inProgress
 }
 
-// openWindow opens a window of the offsets after lo, which grows until a time (Unix nanoseconds). It returns
-// false if the queue already has the event's window, because it was first read during the event.
+// openWindow opens a redelivery window for the offsets after lo. The window grows until the time until (Unix
+// nanoseconds). openWindow returns false if the queue already has a window for the event, which happens if the queue was
+// first read during the event.
 func (q *queueState) openWindow(event, lo, until int64) bool {
 	n := len(q.windows)
 	if n > 0 && q.windows[n-1].event == event {
@@ -183,8 +184,9 @@ func (l *Ledger) ExpectRedelivery(group int, now time.Time) {
 	})
 }
 
-// allowRevive reports whether an ack that was lost at the last event explains a repeat without an offset, a POP delivery
-// through the retry topic or, in an ordered POP group, another attempt. It allows one per message.
+// allowRevive reports whether an ack that was lost at the last event explains a repeated delivery. The repeat may be a
+// delivery without an offset, a POP delivery through the retry topic, or another attempt in an ordered POP group. Each
+// event explains one repeat per message.
 func (v *subscription) allowRevive(sequence, now int64) bool {
 	until := v.subscriber.reviveUntil
 	if now >= until {
@@ -196,7 +198,7 @@ func (v *subscription) allowRevive(sequence, now int64) bool {
 	return v.allowedRedeliveries.Add(sequence)
 }
 
-// beginEvent starts a new event. Queues that are first read before until get its window too.
+// beginEvent starts a new event. Queues that are first read before the time until also get the event's window.
 func (l *Ledger) beginEvent(group int, now time.Time, until int64, rewinding bool) {
 	l.now = max(l.now, now.UnixNano())
 	for _, i := range l.byGroup[group] {
@@ -221,8 +223,8 @@ func (v *subscription) recordHandlerFailure(seq int64) {
 	}
 }
 
-// AwaitsRetrySince reports whether the group may still be owed a retry for a handler that failed after a time. The ledger
-// keeps only the time of the last failure on each producer's messages, so the retry may be that of an earlier one.
+// AwaitsRetrySince reports whether the group may still expect a retry for a handler failure after since. The ledger keeps
+// only the time of the last failure for each producer, so the pending retry may belong to an earlier failure.
 func (l *Ledger) AwaitsRetrySince(group int, since time.Time) (awaits bool) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
@@ -235,8 +237,8 @@ func (l *Ledger) AwaitsRetrySince(group int, since time.Time) (awaits bool) {
 	return awaits
 }
 
-// RecordDeadLetter records a message in the group's dead letter queue, which therefore is not lost. It reports
-// whether the message belongs to this run.
+// RecordDeadLetter records that a message is in the group's dead letter queue, so that the message does not count as
+// lost. It reports whether the message belongs to this run.
 func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) bool {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
@@ -277,9 +279,10 @@ func (q *queueState) awaitsReplay(offset int64) bool {
 	return r.from <= offset && offset < r.to && !r.replayed.Has(offset)
 }
 
-// takeCause counts a repeated offset by its cause and uses that up, because each rewind or event explains only one
-// repeat. It tries the newest rewind first, then the oldest event. A window that still grows includes the offset,
-// whether or not the higher offsets of other producers have been applied yet.
+// takeCause finds and counts the cause of a repeated offset, and marks the cause as used for this offset, because each
+// rewind or event explains only one repeat. It tries rewinds from newest to oldest, and then events from oldest to
+// newest. A window that is still growing has no upper bound, because the higher offsets of other producers may not have
+// been applied yet.
 func (q *queueState) takeCause(offset int64) cause {
 	for i := len(q.rewinds) - 1; i >= 0; i-- {
 		r := &q.rewinds[i]
@@ -322,20 +325,20 @@ func (l *Ledger) BeginRewind(group int, now time.Time) {
 	})
 }
 
-// openRewindWindow opens the window for the messages that were in progress at a rewind. They are first received
-// after it, and may have lower offsets than messages that are done.
+// openRewindWindow opens the window for the messages that were in progress at a rewind. These messages are first received
+// after the rewind, and may have lower offsets than messages that were already received.
 func (q *queueState) openRewindWindow(event, until int64) {
 	lo := max(-1, q.highest-maxOvertaking)
 	if !q.openWindow(event, lo, until) {
 		return
 	}
 	w := &q.windows[len(q.windows)-1]
-	union(&w.used, q.received.RangesFrom(lo+1)) // not in progress, so only the rewind can repeat them
+	union(&w.used, q.received.RangesFrom(lo+1)) // already received, so only the rewind can repeat these offsets
 }
 
-// EndRewind records the new offset of each queue (set) and, as far as known, the previous positions (was).
-// Received messages from the new offset on are expected again. Messages that a reset forward skips are no
-// longer expected. Queues that are not in set are unchanged.
+// EndRewind records the new offset of each queue (set) and, as far as known, the previous positions (was). Received
+// messages from the new offset on are expected again. Messages that a forward reset skips are no longer expected. Queues
+// that are not in set are unchanged.
 func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver.Queue]driver.Position) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
@@ -414,7 +417,7 @@ func copyWithin(s *SequenceSet, from, to int64) iter.Seq2[int64, int64] {
 	return part.Ranges()
 }
 
-// resetPosition records that the group is back at offset to, which voids its higher commits.
+// resetPosition records that the group is back at offset to, which invalidates the group's commits of higher offsets.
 func (q *queueState) resetPosition(to, now int64) {
 	if to > q.position {
 		return

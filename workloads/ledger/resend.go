@@ -1,17 +1,17 @@
 package ledger
 
 // A client that repeats a send on its own may store the message once for each attempt. Each resend therefore explains
-// one repeated delivery to each subscriber, if it comes from an offset of its own and has no other cause. Such repeats
+// one repeated delivery to each subscriber, if the repeat comes from a new offset and has no other cause. Such repeats
 // are recorded as duplicates and reclassified when they are counted, because a coordinator may learn of the delivery
 // before the resend.
 
 // maxMultiplicity bounds how often a multiset holds one number. Clients make three attempts by default.
 const maxMultiplicity = 64
 
-// multiset counts sequence numbers: set i has those that were added more than i times.
+// multiset counts sequence numbers: set i holds the numbers that were added more than i times.
 type multiset []SequenceSet
 
-// add adds seq, and returns how often it was there before.
+// add adds seq, and returns how often seq had been added before.
 func (m *multiset) add(seq int64) (before int) {
 	for ; before < maxMultiplicity; before++ {
 		if before == len(*m) {
@@ -35,7 +35,7 @@ func (m multiset) common(o multiset) (n int64) {
 }
 
 // recordCopy records that the subscriber received a message again from a new offset, and reports whether a resend
-// explains that.
+// explains the copy.
 func (v *subscription) recordCopy(seq int64) bool {
 	a, i := v.account, v.copies.add(seq)
 	return i < len(a.resent) && a.resent[i].Has(seq)

@@ -46,8 +46,8 @@ func (a *account) recordSend(sequence, n int64) {
 	a.next, a.gaps = next, a.gaps+next-a.next-n
 }
 
-// filterOut records that the subscriber should not receive a message. SQL exclusions go into a set of their
-// own, because the tag of a delivery does not show them.
+// filterOut records that the subscriber should not receive a message. SQL exclusions go into a separate set, because
+// the tag of a delivery does not show whether an SQL filter excludes the message.
 func (v *subscription) filterOut(seq int64) {
 	v.seen.Add(seq)
 	v.highest = max(v.highest, seq)
@@ -94,7 +94,8 @@ func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
 	}
 }
 
-// recordUnacked adds a message to the failed, unknown or rolled back ones, and accounts for its deliveries so far.
+// recordUnacked adds a message to outcome, which is the set of failed, unknown or rolled back messages, and accounts
+// for the message's deliveries so far.
 func (l *Ledger) recordUnacked(a *account, seq int64, outcome *SequenceSet) {
 	outcome.Add(seq)
 	for k := range a.subs {
@@ -109,8 +110,8 @@ func (l *Ledger) recordUnacked(a *account, seq int64, outcome *SequenceSet) {
 	}
 }
 
-// resolveDelivery accounts for the first delivery of a message without an acknowledgement, or remembers it until the
-// send has a result.
+// resolveDelivery accounts for the first delivery of a message without an acknowledgement, or stores the delivery
+// until the send has a result.
 func (l *Ledger) resolveDelivery(v *subscription, seq int64, d earlyDelivery) {
 	switch a := v.account; {
 	case a.failed.Has(seq):

@@ -22,20 +22,20 @@ const (
 // zero value is empty. It is not safe for concurrent use, not even by readers.
 //
 // It is a sorted list of pieces: runs of full pages, which are joined when they meet; bitmaps for pages that
-// are filling up; and lists for pages with few missing or few present. Memory is therefore bounded by what is
-// in flight or missing: 56 bytes per full run, about 130 per page with few missing, and 600 for any other page.
-// Add allocates once in thousands of consecutive numbers.
+// are filling up; and lists for pages with few missing or few present numbers. Memory is therefore bounded by
+// what is in flight or missing: 56 bytes per full run, about 130 per page with few missing numbers, and 600 for
+// any other page. Add allocates once in thousands of consecutive numbers.
 type SequenceSet struct {
 	pieces []piece
 	n      int64
 	cache  [8]cached // recently used bitmaps, by page
-	full   piece     // the full run that was last looked up; it may have grown since
+	full   piece     // the full run that was last looked up; the run may have grown since
 	spare  []*bitmap
 	// A sweep is made when the number of bitmaps reaches sweepAt.
 	bitmaps, sweepAt int
 }
 
-// piece covers the pages from ≤ page < to, more than one only when it is full.
+// piece covers the pages from ≤ page < to. Only a full piece covers more than one page.
 type piece struct {
 	from, to int64
 	bits     *bitmap  // for isBitmap
@@ -171,7 +171,7 @@ func (s *SequenceSet) addSlow(page int64, i uint16) bool {
 	return s.Add(page<<pageShift | int64(i))
 }
 
-// insert adds an empty page at index j: a bitmap next to dense pages, and a list among sparse ones.
+// insert adds an empty page at index j: a bitmap next to dense pages, and a list among sparse pages.
 func (s *SequenceSet) insert(j int, page int64) {
 	p := piece{from: page, to: page + 1, kind: isFew}
 	if page == 0 || j > 0 && s.pieces[j-1].kind != isFew {
@@ -278,8 +278,8 @@ func (s *SequenceSet) becomeFull(j int) {
 	s.pieces = slices.Delete(s.pieces, from+1, to)
 }
 
-// sweep converts nearly empty and nearly full bitmaps to lists whenever their number has doubled. A page that
-// was touched since the last sweep is left for the next one.
+// sweep converts nearly empty and nearly full bitmaps to lists whenever the number of bitmaps has doubled. A
+// page that was touched since the last sweep is left for the next sweep.
 func (s *SequenceSet) sweep() {
 	if s.bitmaps < max(minSweep, s.sweepAt) {
 		return
@@ -386,7 +386,7 @@ func boolToInt(b bool) int64 {
 
 type pageWords = [pageSize / 64]uint64
 
-// Ranges returns the numbers of s as ranges from ≤ i < to, in order and as long as possible.
+// Ranges returns the numbers of s as ranges from ≤ i < to, in order and with adjacent ranges merged.
 func (s *SequenceSet) Ranges() iter.Seq2[int64, int64] { return s.RangesFrom(0) }
 
 // RangesFrom is Ranges for the numbers from first on.
@@ -435,7 +435,7 @@ func (p *piece) each(r *runs) bool {
 	return eachRun(&w, p.from<<pageShift, r.add)
 }
 
-// eachRun calls f for each run of ones in w, whose first bit stands for base.
+// eachRun calls f for each run of ones in w, whose first bit represents the number base.
 func eachRun(w *pageWords, base int64, f func(from, to int64) bool) bool {
 	for i := 0; i < pageSize; {
 		from := nextBit(w, i, 0)

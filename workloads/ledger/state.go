@@ -37,8 +37,8 @@ type state struct {
 	readBack        bool              // the topics were searched for every received message
 }
 
-// popMember is subscriber.member for a POP group. A message that was popped and not acked is redelivered later,
-// however far the group has advanced by then. It also marks a group with members outside the run.
+// popMember is subscriber.member for a POP group. A message that was popped and not acked is redelivered later, however
+// far the group has advanced by then. popMember also marks a group with members outside the run.
 const popMember = -2
 
 // displayName returns the group's name, with the member for a broadcast group: "fanout/2".
@@ -49,8 +49,8 @@ func (v *subscriber) displayName() string {
 	return fmt.Sprintf("%s/%d", v.groupName, v.member)
 }
 
-// redeliveryWindow has the offsets lo < o ≤ hi, which may be delivered once more because they may have been
-// uncommitted at an event.
+// redeliveryWindow has the offsets lo < o ≤ hi, which may have been uncommitted at an event, and may therefore be
+// delivered once more.
 type redeliveryWindow struct {
 	event     int64 // see subscriber.event
 	lo, hi    int64
@@ -73,7 +73,7 @@ func (v *subscription) allowRetry(sequence int64) {
 	}
 }
 
-// takeRetry uses up an allowed retry, and reports whether there was one.
+// takeRetry consumes one allowed retry of a message, and reports whether a retry was allowed.
 func (v *subscription) takeRetry(sequence int64) bool {
 	if v.furtherRetries[sequence] == 0 {
 		return v.retryAllowed.Remove(sequence)
@@ -104,8 +104,8 @@ func (s *state) removeViolations(kind string, producer int, sequence int64) {
 // kindCounts caches how many violations of each kind a list has; nil: not counted yet.
 type kindCounts map[string]int
 
-// appendTo appends v unless the list has MaxViolations of its kind. The limit is per kind
-// because one failure often causes several kinds, and each needs its examples.
+// appendTo appends v unless the list has MaxViolations of v's kind. The limit is per kind because one failure often
+// causes several kinds, and each kind needs examples.
 func (c *kindCounts) appendTo(list []results.Violation, v results.Violation) []results.Violation {
 	if *c == nil {
 		*c = kindCounts{}
@@ -120,7 +120,8 @@ func (c *kindCounts) appendTo(list []results.Violation, v results.Violation) []r
 	return append(list, v)
 }
 
-// subscriber is whoever should receive each message exactly once: a consumer group, or one member of a broadcast group.
+// subscriber is a party that should receive each message exactly once: a consumer group, or one member of a broadcast
+// group.
 type subscriber struct {
 	sync.Mutex // held while a queue is added
 	groupName  string
@@ -135,7 +136,7 @@ type subscriber struct {
 	queues      []*queueState
 	consumption consumption // only in a run without producers
 
-	// The fields above are saved in the file; those below exist only during a run.
+	// The fields above are saved in the file. The fields below exist only during a run.
 
 	index      int
 	group      int // index of Config.Groups
@@ -159,8 +160,8 @@ type subscriber struct {
 // and rolledBack.
 type account struct {
 	producer int64
-	// complete means that the ledger has every generator's entries up to the same moment. With several generators that
-	// holds only after their final entries.
+	// complete means that the ledger has every generator's entries up to the same moment. With several generators,
+	// complete is true only after their final entries.
 	complete bool
 	// next is one past the last sequence number sent, and gaps counts the unsent numbers below it.
 	next int64
@@ -183,7 +184,7 @@ type account struct {
 	locations locationTable
 	subs      []subscription // one for each subscriber of the producer's topic
 
-	// The fields above are saved in the file; those below exist only during a run.
+	// The fields above are saved in the file. The fields below exist only during a run.
 
 	subIndex       []int // by subscriber: index of subs, or -1
 	filtered       bool  // some subscriber has a filter
@@ -193,7 +194,7 @@ type account struct {
 	byPhase []SequenceSet   // the messages that were sent
 	sender  *generatorState // nil until a send is reported
 	topic   *topicRings
-	// readFiltered has the received messages below MaxReadBack. It is kept only if filtered is set, because
+	// readFiltered has the received messages below MaxReadBack. The set is maintained only if filtered is set, because
 	// seen then includes messages that were not received.
 	readFiltered SequenceSet
 }
@@ -211,7 +212,7 @@ type subscription struct {
 
 	expected, received, unacknowledged, duplicated, outOfOrder, retried int64
 
-	// The fields above are saved in the file; those below exist only during a run.
+	// The fields above are saved in the file. The fields below exist only during a run.
 
 	account       *account
 	subscriber    *subscriber
@@ -223,7 +224,7 @@ type subscription struct {
 	outstanding  int64                   // expected deliveries that have not arrived
 	early        map[int64]earlyDelivery // by sequence number
 	undecided    map[int64]int64         // the due steps of the outstanding half messages, by sequence number
-	sentAtRewind *int64                  // account.next at the last rewind, which cannot have skipped later messages
+	sentAtRewind *int64                  // account.next at the last rewind; the rewind cannot have skipped later messages
 	excused      SequenceSet             // outstanding, but skipped by a rewind
 	unverified   SequenceSet             // counted as received, but the checks of a first delivery wait for the watermark
 
@@ -241,7 +242,7 @@ type queueState struct {
 	retry    bool        // a queue of the group's retry topic
 	received SequenceSet // offsets
 	highest  int64       // maximum of received; -1 if it is empty
-	skipped  SequenceSet // offsets skipped by a rewind forward
+	skipped  SequenceSet // offsets skipped by a forward rewind
 
 	uncommittedFrom, storedUntil int64 // offsets from Ledger.SetPositions; not saved
 
@@ -256,9 +257,9 @@ type queueState struct {
 
 	replayed, redelivered int64
 	duplicated            int64 // repeats during a rewind that turned out to have no cause
-	notReplayed           int64 // of rewinds that were dropped from the list
+	notReplayed           int64 // count for the rewinds that were dropped from the list
 
-	// The fields above are saved in the file; those below exist only during a run.
+	// The fields above are saved in the file. The fields below exist only during a run.
 
 	position        int64 // highest offset received since the last rewind, or -1
 	checkpoints     [maxCheckpoints]checkpoint
@@ -286,8 +287,8 @@ type location struct {
 	Broker, Queue int32
 }
 
-// locationTable maps sequence numbers to locations. The latest are in a direct-mapped table. Evicted entries
-// move to a bounded map, and are forgotten when that is full. It is not safe for concurrent use.
+// locationTable maps sequence numbers to locations. The latest entries are in a direct-mapped table. Evicted entries
+// move to a bounded map, and are forgotten when the map is full. A locationTable is not safe for concurrent use.
 type locationTable struct {
 	table       []locationSlot // indexed by rank in the sample, modulo its length; allocated on first use
 	slots       int
@@ -305,8 +306,8 @@ func newLocationTable(slots, maxOverflow int) locationTable {
 	return locationTable{slots: 1 << bits.Len(uint(max(1, slots)-1)), maxOverflow: maxOverflow}
 }
 
-// reserve makes room for the results of n messages, which wait here for the deliveries of the same round or the next.
-// It drops the locations that are not in the sample any more.
+// reserve makes room for the locations of n messages, which are stored until their deliveries arrive in the same round
+// or the next. It drops the locations that are no longer in the sample.
 func (p *locationTable) reserve(n int64, s sample) {
 	slots := int(min(2*n>>s, maxEntryCount))
 	if slots <= p.slots && s == p.sample {

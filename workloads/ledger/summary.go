@@ -6,10 +6,11 @@ import (
 	"rmqbench/results"
 )
 
-// summarize computes the result. A message is lost if it was acknowledged and never received, or failed by the handler
-// and neither retried nor dead, provided that its subscriber had consumed everything or was well past it in its queue.
-// Otherwise it counts as not reached. consumed reports whether a subscriber had consumed everything. Nothing is
-// lost if part of a journal is missing, because its generator may have received any message.
+// summarize computes the result. A message is missing if it was acknowledged and never received, or if its handler
+// failed and the message was neither retried nor found in the dead letter queue. A missing message is lost if its
+// subscriber had consumed everything, or was more than maxOvertaking offsets past the message in its queue. Otherwise
+// the message counts as not reached. consumed reports whether a subscriber had consumed everything. No message is lost
+// if part of a journal is missing, because that journal's generator may have received any message.
 func (s *state) summarize(consumed func(sub int) bool) results.Ledger {
 	f := newSummarizer(s, consumed)
 	f.countUnclaimed()
@@ -35,7 +36,7 @@ type summarizer struct {
 	consumed []bool
 	group    []int // by subscriber: index of out.Groups
 	queueOf  []map[queueKey]*queueState
-	// unclaimed counts, by subscriber, the offsets skipped by a rewind whose messages are unknown. Each
+	// unclaimed counts, by subscriber, the offsets skipped by a rewind whose messages are unknown. Each such offset
 	// explains one missing message without a known offset.
 	unclaimed []int64
 
@@ -187,7 +188,7 @@ func (f *summarizer) reportSkipped(a *account, v *subscription, seq int64) {
 	}
 }
 
-// classify counts a missing message as not reached or lost. It returns false instead if a rewind skipped it.
+// classify counts a missing message as not reached or lost. It returns false instead if a rewind skipped the message.
 func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedger, sequence int64) bool {
 	sub := f.s.subscribers[v.subscriberIndex]
 	out := sub.messageViolation(results.KindLost, int(a.producer), sequence)
@@ -201,8 +202,8 @@ func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedge
 			if q.skipped.Has(p.Offset) {
 				return false
 			}
-			// A message without an offset may not be in its queue yet, and a retry comes through another topic,
-			// so the group cannot be past either.
+			// A message without an offset may not be in its queue yet, and a retry comes through another topic, so the
+			// group's position in the queue proves nothing in these two cases.
 			passed = p.Offset >= 0 && !v.pendingRetries.Has(sequence) && q.highest > p.Offset+maxOvertaking && sub.member != popMember
 		}
 	}
@@ -245,9 +246,9 @@ func (f *summarizer) addQueues(sub int, v *subscriber) {
 	}
 }
 
-// countNotReplayed counts the offsets that rewind i should have replayed and did not, and passes them to f
-// unless it is nil. If all is false or another rewind intervened, it counts only offsets that the replay had
-// passed: by maxOvertaking, unless the next rewind's target lies above them.
+// countNotReplayed counts the offsets that rewind i should have replayed but did not, and calls f for each offset unless
+// f is nil. If all is false or a later rewind exists, only offsets more than maxOvertaking below the highest replayed
+// offset count. If a later rewind exists, offsets below both its target and the highest replayed offset count too.
 func (q *queueState) countNotReplayed(i int, all bool, f func(offset int64)) (n int64) {
 	r := &q.rewinds[i]
 	if r.pending {
@@ -308,7 +309,7 @@ func (f *summarizer) finish() {
 		f.out.Left += g.Left
 		f.out.NotReached += g.NotReached
 	}
-	if f.out.Duplicated == 0 { // a copy is named if it is imported before its resend
+	if f.out.Duplicated == 0 { // a copy is listed as a duplicate if it is imported before its resend
 		f.out.Violations = slices.DeleteFunc(f.out.Violations, func(v results.Violation) bool { return v.Kind == results.KindDuplicated })
 	}
 }
@@ -316,11 +317,11 @@ func (f *summarizer) finish() {
 // Pending counts what a run is still waiting for.
 type Pending struct {
 	Sends      int64 // sends without a result
-	Deliveries int64 // expected deliveries of acknowledged messages, except those known to be skipped by a rewind
-	Retries    int64 // messages that a handler failed, and that are neither retried nor dead; and repeats not classified yet
+	Deliveries int64 // expected deliveries of acknowledged messages, unless a rewind is known to have skipped them
+	Retries    int64 // failed in a handler and neither retried nor dead, plus unclassified repeats
 }
 
-// Counts returns the running totals. Lost has all deliveries that are still pending.
+// Counts returns the running totals. Lost includes all deliveries that are still pending.
 func (l *Ledger) Counts() (results.Ledger, Pending) {
 	out, st := l.Progress()
 	l.callMu.Lock()
@@ -369,8 +370,9 @@ func (l *Ledger) Progress() (results.Ledger, Pending) {
 	return out, st
 }
 
-// Interim returns the result of a run in progress, at the cost of a Save. A message counts as lost if its group is
-// well past it. Its delivery may still be on the way into the ledger, so a caller must confirm a loss with a later call.
+// Interim returns the result of a run in progress, and costs as much as a Save. A message counts as lost if its group is
+// well past it in the queue. The delivery of such a message may not have been imported yet, so the caller must confirm a
+// loss with a later call.
 func (l *Ledger) Interim() (results.Ledger, error) {
 	l.callMu.Lock()
 	b := l.encode()
@@ -383,8 +385,8 @@ func (l *Ledger) Interim() (results.Ledger, error) {
 	return s.summarize(func(int) bool { return false }), nil
 }
 
-// Finish returns the final result; see state.summarize for what counts as lost. consumedAll says for each
-// group whether it had consumed everything. More entries may be imported afterwards.
+// Finish returns the final result; see state.summarize for what counts as lost. consumedAll says for each group whether
+// the group had consumed everything. More entries may be imported afterwards.
 func (l *Ledger) Finish(consumedAll []bool) results.Ledger {
 	out := l.finish(func(sub int) bool { return consumedAll[l.subscribers[sub].group] })
 	l.markUnordered(out.Groups)
