@@ -43,7 +43,7 @@ func Archive(w io.Writer, dir string) error {
 	t := tar.NewWriter(z)
 	root, err := filepath.Abs(dir)
 	if err == nil {
-		root, err = filepath.EvalSymlinks(root) // the archive has the name of the run, not that of a link
+		root, err = filepath.EvalSymlinks(root) // name the archive's directory after the run, not after a link
 	}
 	if err != nil {
 		return i18n.Errorf("archive %s: %w", dir, err)
@@ -56,7 +56,7 @@ func Archive(w io.Writer, dir string) error {
 			return fs.SkipDir
 		case !hidden && e.Type().IsRegular():
 			return archiveFile(t, filepath.Join(root, name), path.Join(filepath.Base(root), name))
-		case name == RunFile: // without it there is no run in the archive
+		case name == RunFile: // an archive without run.json would hold no run
 			return i18n.Errorf("%s is a symbolic link: replace it with the file", RunFile)
 		}
 		return nil
@@ -96,7 +96,7 @@ func archiveFile(t *tar.Writer, from, name string) error {
 
 // OpenArchive unpacks an archive into the empty directory into, and reads the run. It writes nothing outside
 // that directory, whatever the archive contains. It returns ErrArchive if the file is not an archive, is
-// truncated, or has content that no run has.
+// truncated, or contains entries that a run cannot have.
 func OpenArchive(file, into string) (*Record, error) {
 	f, err := os.Open(file)
 	if err != nil {

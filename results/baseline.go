@@ -18,8 +18,9 @@ import (
 // BaselineSchema names the format of a baseline file.
 const BaselineSchema = "rmqbench.baseline/v3"
 
-// Baseline holds the values of several runs, one per metric and run, that later runs are compared with. Its
-// file is meant to be read, edited and reviewed: deleting the line of a metric excludes it from the gate.
+// Baseline holds the metric values of several runs, one value per metric and run. Later runs are compared with
+// these values. A baseline file is meant to be read, edited and reviewed: deleting the line of a metric excludes
+// the metric from the gate.
 type Baseline struct {
 	Schema   string           `json:"schema"`
 	Workload BaselineWorkload `json:"workload"`
@@ -35,7 +36,7 @@ type Baseline struct {
 // BaselineWorkload identifies the workload of a baseline.
 type BaselineWorkload struct {
 	Name        string   `json:"name"`
-	SHA256      string   `json:"sha256"`                // of its text, after --set
+	SHA256      string   `json:"sha256"`                // of the workload's text, after --set
 	FilesSHA256 string   `json:"filesSha256,omitempty"` // of the files that the text includes; may be missing
 	Seed        uint64   `json:"seed"`
 	LeftOut     []string `json:"leftOut,omitempty"` // fault actions that the machine did not support
@@ -77,7 +78,8 @@ type BaselineRun struct {
 	Commit  string    `json:"commit,omitempty"` // of rmqbench, whose Go brokers are measured
 }
 
-// BaselineMetric has one value for each of Runs, nil where a run had none.
+// BaselineMetric has one value for each element of Baseline.Runs. A value is nil if the run did not measure the
+// metric.
 type BaselineMetric struct {
 	Name      string     `json:"name"`
 	Unit      string     `json:"unit,omitempty"`
@@ -89,8 +91,9 @@ type BaselineMetric struct {
 // ErrBaseline reports a file that is not a baseline, or is damaged.
 var ErrBaseline = i18n.Errorf("not a baseline that this rmqbench can read")
 
-// NewBaseline makes a baseline from the runs of one series. It has the default metrics and the named ones, whose
-// percentiles are added to the records. A metric without a direction is an amount of work, so less counts as worse.
+// NewBaseline makes a baseline from the runs of one series. The baseline has the default metrics and the metrics in
+// named. Percentiles in named are also added to the records. A metric without a direction measures an amount of
+// work, so a lower value counts as worse.
 func NewBaseline(recs []*Record, named ...string) *Baseline {
 	if len(recs) == 0 {
 		return &Baseline{Schema: BaselineSchema}
@@ -155,9 +158,10 @@ func BaselineOf(run *Run) *Baseline {
 	return b
 }
 
-// isGated reports whether a baseline keeps a metric by default, because its change says something about the target.
-// The maximum and the far tail of a run say little about the next run. Other latencies, byte rates and the metrics
-// of brokers mostly repeat those that are kept, and each further test makes the gate less sensitive.
+// isGated reports whether a baseline keeps a metric by default. A metric is kept if a change in it says something
+// about the target. The maximum and the far tail of one run say little about the next run. Other latencies, byte
+// rates and per-broker metrics mostly duplicate the metrics that are kept, and each additional test makes the gate
+// less sensitive.
 func isGated(m Metric) bool {
 	d := m.Def()
 	if d.IsLatency() && m.Suffix != "p50" && m.Suffix != "p99" || d.Has(ByGroup) && m.Group != "" {
@@ -167,8 +171,8 @@ func isGated(m Metric) bool {
 }
 
 // isInformative reports whether a metric of a phase adds information. The metrics of a group are covered by the
-// total. Throughput is kept only for closed loops and for the phase with the highest offered rate: in a calmer
-// phase it falls when a faster target carries less backlog into it.
+// total. Throughput is kept only for closed loops and for the phase with the highest offered rate: in a phase with
+// a lower rate, a faster target shows a lower throughput, because less backlog is left from the previous phase.
 func (r *Run) isInformative(m Metric) bool {
 	i := slices.IndexFunc(r.Phases, func(p Phase) bool { return p.Name == m.Phase })
 	if i < 0 {
@@ -193,14 +197,14 @@ func (r *Run) highestOffered() (name string) {
 	return name
 }
 
-// roundSignificant rounds to five digits, which is more than any run reproduces.
+// roundSignificant rounds to five significant digits, which is more precision than any run can reproduce.
 func roundSignificant(v float64) float64 {
 	short, _ := strconv.ParseFloat(strconv.FormatFloat(v, 'g', 5, 64), 64)
 	return short
 }
 
-// Diff lists the differences that make two baselines incomparable, such as another workload or machine. Each is
-// a phrase with both values.
+// Diff lists the differences that make two baselines incomparable, such as another workload or machine. Each
+// difference is a phrase with both values.
 func (b *Baseline) Diff(other *Baseline) []i18n.Message {
 	var all []i18n.Message
 	add := func(what, own, others string) {
@@ -284,7 +288,7 @@ func (b *Baseline) Encode() ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// maxBaseline bounds the file: a thousand metrics of a thousand runs.
+// maxBaseline bounds the size of a baseline file. It is enough for a thousand metrics of a thousand runs.
 const maxBaseline = 16 << 20
 
 // ReadBaseline reads and validates a baseline file.
@@ -335,7 +339,7 @@ func (m *BaselineMetric) Direction() Direction {
 	return Lower
 }
 
-// Numbers returns the values, NaN where a run had none.
+// Numbers returns the values, with NaN for each run that did not measure the metric.
 func (m *BaselineMetric) Numbers() []float64 {
 	out := make([]float64, len(m.Values))
 	for i, v := range m.Values {
@@ -347,9 +351,9 @@ func (m *BaselineMetric) Numbers() []float64 {
 	return out
 }
 
-// InheritFrom makes the new baseline b a successor of old: b keeps only the metrics that old
-// has, with their MinEffect. It returns the names of the others. If the text of the workload has
-// changed, b keeps all its metrics, because they may be new. It also keeps the named metrics.
+// InheritFrom makes the new baseline b a successor of old: b keeps only the metrics that old has, with their
+// MinEffect. InheritFrom returns the names of the dropped metrics. If the text of the workload has changed, b keeps
+// all its metrics, because some metrics may be new. The metrics in named are always kept.
 func (b *Baseline) InheritFrom(old *Baseline, named ...string) (dropped []string) {
 	b.Metrics = slices.DeleteFunc(b.Metrics, func(m BaselineMetric) bool {
 		known := b.Workload.SHA256 != old.Workload.SHA256 || slices.Contains(named, m.Name) ||

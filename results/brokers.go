@@ -5,13 +5,14 @@ import (
 	"hash/crc32"
 )
 
-// MaxBrokers is how many brokers a generator measures separately, which bounds its memory and its files.
+// MaxBrokers is how many brokers a generator measures separately, which bounds the generator's memory and the number
+// of files.
 const MaxBrokers = 64
 
-// Names that stand in for a broker's, so that the brokers of an operation add up to its total.
+// Placeholder broker names, which make the per-broker counts of an operation add up to the operation's total.
 const (
 	Unattributed = "unattributed" // no broker was tried, or the driver does not know which
-	OtherBrokers = "others"       // those beyond MaxBrokers
+	OtherBrokers = "others"       // all brokers beyond MaxBrokers
 )
 
 // AtBroker returns the name of an operation at one broker, "send@broker-a", as in thresholds and metric names.
@@ -23,8 +24,9 @@ func AtBroker(op, broker string) string {
 	return op + "@" + broker
 }
 
-// BrokerLog returns the name of the interval log that has one broker's part of a log. Brokers have a part only in
-// the latencies from the intended time. A name that does not suit a file is cleaned, and gets a checksum.
+// BrokerLog returns the name of the interval log that holds one broker's part of a log. Only latencies from the
+// intended time are logged per broker. A broker name that is unsuitable for a file name is sanitized, and gets a
+// checksum.
 func BrokerLog(log, broker string) string {
 	if safe := fileName(broker); safe != broker || len(safe) > 50 {
 		broker = fmt.Sprintf("%.50s_%08x", safe, crc32.ChecksumIEEE([]byte(broker)))
@@ -43,7 +45,7 @@ func (r *Run) BrokerNames(op string) []string {
 	return sortedKeys(names)
 }
 
-// operation returns an operation of the phase, which it adds if necessary.
+// operation returns an operation of the phase, and adds the operation first if it is missing.
 func (p *Phase) operation(name, group, broker string) *Operation {
 	list := &p.Operations
 	if broker != "" {
@@ -69,7 +71,7 @@ func (p *Phase) allOperations(yield func(*Operation) bool) {
 	}
 }
 
-// AllOperations is Operations with the operations of brokers.
+// AllOperations is like Operations, but also yields the per-broker operations.
 func (r *Run) AllOperations(yield func(*Phase, *Operation) bool) {
 	for i := range r.Phases {
 		for o := range r.Phases[i].allOperations {
@@ -80,7 +82,7 @@ func (r *Run) AllOperations(yield func(*Phase, *Operation) bool) {
 	}
 }
 
-// OpsAt returns the operations of a broker, or for "" those of all brokers together.
+// OpsAt returns the operations of a broker. For the broker "", it returns the totals over all brokers.
 func (p *Point) OpsAt(broker string) map[string]OpPoint {
 	if broker == "" {
 		return p.Ops
@@ -88,7 +90,7 @@ func (p *Point) OpsAt(broker string) map[string]OpPoint {
 	return p.Brokers[broker]
 }
 
-// SetOp sets an operation of a broker, or for "" that of all brokers together. Ops must not be nil.
+// SetOp sets an operation of a broker. For the broker "", it sets the total over all brokers. Ops must not be nil.
 func (p *Point) SetOp(broker, name string, op OpPoint) {
 	if broker != "" && p.Brokers[broker] == nil {
 		p.Brokers = nonNilMap(p.Brokers)
@@ -97,7 +99,8 @@ func (p *Point) SetOp(broker, name string, op OpPoint) {
 	p.OpsAt(broker)[name] = op
 }
 
-// EachOp calls f for the operations of all brokers together (""), and then for those of each broker, in sorted order.
+// EachOp calls f for the totals over all brokers (broker ""), and then for the operations of each broker, in sorted
+// order.
 func (p *Point) EachOp(f func(broker, name string, op OpPoint)) {
 	for _, broker := range append([]string{""}, sortedKeys(p.Brokers)...) {
 		for _, name := range sortedKeys(p.OpsAt(broker)) {

@@ -11,7 +11,7 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// CapacitySchema names the format of capacity.json. Version 1 is not read: it counted a rate as met although
+// CapacitySchema names the format of capacity.json. Version 1 is not read: that version counted a rate as met although
 // the target fell behind.
 const CapacitySchema = "rmqbench.capacity/v2"
 
@@ -30,18 +30,18 @@ type Capacity struct {
 	Profile     Profile      `json:"profile"`
 	Driver      string       `json:"driver"`
 	Generators  int          `json:"generators,omitempty"` // of a distributed search
-	Image       string       `json:"image,omitempty"`      // of their pods, if they ran on Kubernetes
+	Image       string       `json:"image,omitempty"`      // of the generators' pods, if they ran on Kubernetes
 	Environment Environment  `json:"environment"`
 	Calibration *Calibration `json:"calibration,omitempty"`
 	Started     time.Time    `json:"started"`
 	Finished    time.Time    `json:"finished"` // zero until the search has ended
 
 	Thresholds []string `json:"objectives"`
-	Phase      string   `json:"phase"` // all rates of the search are those of this phase
+	Phase      string   `json:"phase"` // every rate of the search refers to this phase
 	// Latencies are the latencies that each step records, one for each threshold on a latency.
 	Latencies []CapacityLatency `json:"latencies"`
-	// Peak is the highest rate anywhere in the workload, such as that of a spike, as a
-	// multiple of the rate of Phase.
+	// Peak is the highest rate anywhere in the workload, such as the rate of a spike, as a multiple of the rate of
+	// Phase.
 	Peak      float64 `json:"peak"`
 	MaxRate   float64 `json:"maxRate"`   // highest rate allowed at any moment of a step; 0: no limit
 	Tolerance float64 `json:"tolerance"` // relative precision of the result
@@ -51,7 +51,7 @@ type Capacity struct {
 
 	Steps       []CapacityStep   `json:"steps"`
 	Result      CapacityResult   `json:"answer"`
-	Resources   []ResourceUse    `json:"resources"`          // in the limiting step, exhausted ones first
+	Resources   []ResourceUse    `json:"resources"`          // in the limiting step; exhausted resources first
 	Findings    []Finding        `json:"findings,omitempty"` // of the limiting step; none if no limit was reached
 	Drain       *CapacityDrain   `json:"drain,omitempty"`
 	Inputs      CapacityInputs   `json:"ask"`
@@ -77,8 +77,9 @@ func (l CapacityLatency) Of(s *CapacityStep) *Latency {
 	return &of
 }
 
-// LimitingLatency returns the latency that explains the result: that of the first threshold missed at the
-// lowest missed rate, or else the first of Latencies. Without any it is the p99 of the sends in Phase.
+// LimitingLatency returns the latency that explains the result. This is the latency of the first threshold that was
+// missed at the lowest missed rate, or else the first of Latencies. If Latencies is empty, the result is the p99 of
+// the sends in Phase.
 func (c *Capacity) LimitingLatency() CapacityLatency {
 	for _, l := range c.Latencies {
 		missed := func(t Threshold) bool { return t.Expression == l.Threshold && !t.Passed }
@@ -110,7 +111,7 @@ type CapacityStep struct {
 	Hold    bool    `json:"hold"`
 	Outcome string  `json:"outcome"`        // met, missed, invalid or short
 	Need    float64 `json:"need,omitempty"` // the length that a short step should have had
-	Reason  string  `json:"reason"`         // a sentence for all but met
+	Reason  string  `json:"reason"`         // a sentence; not set for the outcome met
 
 	ReasonCode *i18n.Message `json:"reasonCode,omitempty"`
 
@@ -122,7 +123,7 @@ type CapacityStep struct {
 	OnlyConsumers bool    `json:"onlyConsumers,omitempty"`
 	Use           StepUse `json:"use"`
 
-	Findings []Finding `json:"findings,omitempty"` // of its run
+	Findings []Finding `json:"findings,omitempty"` // of the step's run
 }
 
 // StepUse is the use of machine and target during a step, measured in Phase unless a
@@ -131,7 +132,8 @@ type StepUse struct {
 	BrokerCPU    float64 `json:"brokerCPU"`    // cores that the busiest broker used
 	NodesCPU     float64 `json:"nodesCPU"`     // cores of all nodes together
 	GeneratorCPU float64 `json:"generatorCPU"` // cores
-	// GeneratorCores is the number of cores of all generators, if they ran on other machines than the search.
+	// GeneratorCores is the number of cores of all generators, if the generators ran on other machines than the
+	// search.
 	GeneratorCores int `json:"generatorCores,omitempty"`
 
 	MachineCPU float64 `json:"machineCPU"` // share of all cores that was busy
@@ -160,14 +162,15 @@ type StepUse struct {
 type CapacityResult struct {
 	End          string  `json:"end"`          // a capacity.End
 	Rate         float64 `json:"rate"`         // highest offered rate that met the thresholds; 0: none
-	Throughput   float64 `json:"throughput"`   // of sends at that rate, in the run of PlanStep
+	Throughput   float64 `json:"throughput"`   // of sends at Rate, in the run of PlanStep
 	Held         bool    `json:"held"`         // confirmed by a hold run
-	Missed       float64 `json:"missed"`       // lowest above it that missed them; 0: none
-	Unmeasurable float64 `json:"unmeasurable"` // lowest above it that could not be measured; 0: none
-	// LowerBound says that the target may take more: the resource that ran out was not
-	// its own, or none ran out and only the workload's consumers missed their thresholds, or Cause lies in the load.
+	Missed       float64 `json:"missed"`       // lowest rate above Rate that missed the thresholds; 0: none
+	Unmeasurable float64 `json:"unmeasurable"` // lowest rate above Rate that could not be measured; 0: none
+	// LowerBound means that the target may sustain a higher rate. It is set if the exhausted resource did not belong
+	// to the target, if no resource was exhausted and only the workload's consumers missed their thresholds, or if
+	// Cause lies in the load.
 	LowerBound bool `json:"lowerBound"`
-	// Cause is that of the first of Capacity.Findings, if that finding names the limit.
+	// Cause is the cause of the first of Capacity.Findings, if that finding names the limit.
 	Cause       Cause       `json:"cause,omitempty"`
 	MoreBrokers MoreBrokers `json:"moreBrokers,omitempty"` // empty if no limit was reached
 }
@@ -179,7 +182,7 @@ type MoreBrokers string
 const (
 	MoreBrokersYes      MoreBrokers = "yes"
 	MoreBrokersNo       MoreBrokers = "no"
-	MoreBrokersFixFirst MoreBrokers = "fixFirst" // one of several brokers holds the others back
+	MoreBrokersFixFirst MoreBrokers = "fixFirst" // one broker is the bottleneck of the cluster
 	MoreBrokersUnknown  MoreBrokers = "unknown"
 )
 
@@ -190,7 +193,7 @@ type ResourceUse struct {
 	Limit         float64 `json:"limit"` // 0: not known
 	Unit          string  `json:"unit"`  // cores, bytes/s, /s, share, us, messages
 	Exhausted     bool    `json:"out"`
-	GeneratorSide bool    `json:"ours"`  // it belongs to the generator, or is shared with it
+	GeneratorSide bool    `json:"ours"`  // the resource belongs to the generator, or is shared with it
 	About         string  `json:"about"` // the kind of rejection
 	UsedByRun     float64 `json:"mine"`  // the part of Used that is due to the nodes and the generator
 }
@@ -225,7 +228,7 @@ type CapacityPlan struct {
 	// MinBrokers and MaxBrokers are Brokers at the highest and the lowest capacity that the steps are consistent with.
 	MinBrokers int `json:"minBrokers"`
 	MaxBrokers int `json:"maxBrokers"`
-	// UpperBound says that fewer brokers may do, because the limit of the target was not found.
+	// UpperBound means that fewer brokers may be enough, because the limit of the target was not found.
 	UpperBound bool `json:"upperBound"`
 
 	StoredBytes float64 `json:"storedBytes"`          // of a message: log, queue and index
@@ -238,13 +241,13 @@ type CapacityPlan struct {
 
 	DrainRate     float64 `json:"drainRate"`     // messages per second of the whole cluster; 0: not measured
 	BacklogIdle   float64 `json:"backlogIdle"`   // seconds to drain Inputs.Backlog while nothing arrives
-	BacklogBusy   float64 `json:"backlogBusy"`   // while Target arrives; -1: never
+	BacklogBusy   float64 `json:"backlogBusy"`   // like BacklogIdle, but while Target arrives; -1: never
 	OutageBacklog float64 `json:"outageBacklog"` // messages that pile up in Inputs.Outage
-	OutageBusy    float64 `json:"outageBusy"`    // seconds to drain them while Target arrives; -1: never
+	OutageBusy    float64 `json:"outageBusy"`    // seconds to drain OutageBacklog while Target arrives; -1: never
 }
 
-// PlanStep returns the step that the result and the plan are based on: the hold run or, without one, the last
-// that met the thresholds at the resulting rate. It is nil if no rate was found.
+// PlanStep returns the step that the result and the plan are based on. This is the hold run or, if there is no hold
+// run, the last step that met the thresholds at the resulting rate. PlanStep returns nil if no rate was found.
 func (c *Capacity) PlanStep() (found *CapacityStep) {
 	for i := range c.Steps {
 		s := &c.Steps[i]

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Cells protects a CSV row against formula injection, in place: a cell that a spreadsheet would take for a
-// formula is prefixed with ', unless it is a number. Names may come from untrusted archives.
+// Cells protects a CSV row against formula injection, in place: a cell that a spreadsheet would interpret
+// as a formula is prefixed with ', unless it is a number. Names may come from untrusted archives.
 func Cells(row ...string) []string {
 	for i, text := range row {
 		if strings.IndexAny(text, "=+-@\t\r") != 0 {

@@ -6,11 +6,11 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// Imbalances checks the conservation laws of docs/reference/results.md, which hold whatever the target does. It returns one message
-// for each broken law, about the first place where it is broken. Any message means a defect in rmqbench.
+// Imbalances checks the conservation laws of docs/reference/results.md, which hold whatever the target does. It returns one
+// message for each violated law, which describes the first violation. Any message means a defect in rmqbench.
 //
-// The laws apply to a run as the engine finished it, and not to one that was recovered or pooled. After a generator has
-// died, its sends in flight have no outcome in the phases, and an unknown one in the ledger. The outcomes in the phases
+// The laws apply to a run as the engine finished it, and not to a run that was recovered or pooled. After a generator has
+// died, its sends in flight have no outcome in the phases, and the outcome unknown in the ledger. The outcomes in the phases
 // are then compared neither with the ledger nor with what was planned.
 func (r *Run) Imbalances() []i18n.Message {
 	b := balance{complete: !slices.ContainsFunc(r.Generators, func(g GeneratorShare) bool { return g.Usage == nil })}
@@ -105,7 +105,7 @@ func (b *balance) checkOperation(p *Phase, o *Operation) {
 		n := o.Latency.Count + o.NegativeTime + o.Untimed
 		for delayed := range p.allOperations {
 			if delayed.Name == OpDelivery && delayed.Group == o.Group && delayed.Broker == o.Broker {
-				n += max(delayed.Count, delayed.Latency.Count) // Count also has those that came before they were due
+				n += max(delayed.Count, delayed.Latency.Count) // Count also includes early deliveries
 			}
 		}
 		if n != o.Count {

@@ -13,8 +13,8 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// Counts is a sum of intervals: the counts of NewHistogram's buckets, up to the last that was used. Adding an
-// interval to it costs a fraction of the library's Decode, which allocates every bucket for every line.
+// Counts is a sum of intervals: the counts of NewHistogram's buckets, up to the last bucket in use. Adding an interval
+// to Counts is much cheaper than the library's Decode, which allocates every bucket for every line.
 type Counts []int64
 
 // With three digits, the first 2<<bucketBits buckets are 1 µs wide, and the width doubles after every
@@ -43,8 +43,8 @@ func (c Counts) Histogram() *hdrhistogram.Histogram {
 	return h
 }
 
-// Percentiles returns ascending percentiles as ValueAtPercentile does, but NaN where the samples are too few (see
-// MinSamples). It also returns their number.
+// Percentiles returns the values of the ascending percentiles qs, computed like ValueAtPercentile, and the number of
+// samples. A value is NaN if there are too few samples (see MinSamples).
 func (c Counts) Percentiles(qs []float64) (micros []float64, total int64) {
 	for _, n := range c {
 		total += n

@@ -2,21 +2,23 @@ package results
 
 import "rmqbench/results/i18n"
 
-// Diagnosis says where the time of a run went, and why. Package diagnosis derives it from the rest of the record.
+// Diagnosis says where the time of a run went, and why. Package diagnosis derives a Diagnosis from the rest of the
+// record.
 type Diagnosis struct {
 	Findings  []Finding   `json:"findings,omitempty"`  // at most three, the most important first
 	Breakdown []Breakdown `json:"breakdown,omitempty"` // in the order of the phases, without the warm-up
-	// Limitation says what the run could not see, and which right would reveal it.
+	// Limitation says what the run could not observe, and which permission would make it observable.
 	Limitation i18n.Message `json:"limitation,omitzero"`
 }
 
 // Finding is one reason for which a run was slow.
 type Finding struct {
 	Cause Cause `json:"cause"`
-	// Where names the broker, the proxy's address, the consumer group, the topic or "generator", as the Cause implies. It
-	// is "cluster" if all of several brokers are affected alike.
+	// Where names the broker, the proxy's address, the consumer group, the topic or "generator", as the Cause implies.
+	// Where is "cluster" if there are several brokers and all are affected equally.
 	Where string `json:"where"`
-	// Part is the slave ("broker-a/1"), the queue ("broker-a/3") or the number of the member, if the cause is in one.
+	// Part is the slave ("broker-a/1"), the queue ("broker-a/3") or the number of the member, if the cause lies in a
+	// single slave, queue or member.
 	Part     string       `json:"part,omitempty"`
 	Phase    string       `json:"phase,omitempty"` // in which the evidence was measured
 	What     i18n.Message `json:"what"`            // a short statement that does not repeat Where
@@ -35,7 +37,7 @@ const WholeCluster = "cluster"
 // Cause is the kind of a Finding.
 type Cause string
 
-// The causes in a broker, or on the way to it.
+// The causes in a broker, or on the network path to the broker.
 const (
 	CauseDisk         Cause = "disk"
 	CauseNetworkDelay Cause = "networkDelay"
@@ -58,7 +60,7 @@ const (
 	CauseRouteChange      Cause = "routeChange"
 )
 
-// The causes in a consumer group, and that in rmqbench or its machine.
+// The causes in a consumer group, and the cause in rmqbench or its machine.
 const (
 	CauseConsumerThreads Cause = "consumerThreads"
 	CauseSlowMember      Cause = "slowMember"
@@ -66,15 +68,15 @@ const (
 	CauseGenerator       Cause = "generator"
 )
 
-// IsInLoad reports whether the cause lies in the workload or the generator, and so is no finding against the cluster.
+// IsInLoad reports whether the cause lies in the workload or the generator, rather than in the cluster.
 func (c Cause) IsInLoad() bool {
 	return c == CauseHotQueue || c == CauseConsumerThreads || c == CauseSlowMember || c == CauseIdleMembers || c == CauseGenerator
 }
 
-// Breakdown divides the mean latency of the successful messages of one phase and broker.
+// Breakdown splits the mean latency of the successful messages of one phase and broker into stages.
 type Breakdown struct {
 	Phase  string `json:"phase"`
-	Broker string `json:"broker"` // unattributed if the driver does not name it
+	Broker string `json:"broker"` // "unattributed" if the driver does not report the broker
 	// Send adds up to the mean send latency. Receive continues from the acknowledgement to the end of the handler, and is
 	// empty without consumers.
 	Send    []LatencyPart `json:"send"`
@@ -95,8 +97,8 @@ const (
 	StageGenerator   Stage = "generator"
 	StageNetwork     Stage = "network"
 	StageProxy       Stage = "proxy"
-	StageQueue       Stage = "queue" // the broker's, including the time in which its process does not run
-	StageStore       Stage = "store" // and flush
+	StageQueue       Stage = "queue" // the broker's request queue, including pauses of the broker's process
+	StageStore       Stage = "store" // storing and flushing
 	StageReplication Stage = "replication"
 	StageDelivery    Stage = "delivery"
 	StageConsumer    Stage = "consumer" // fetched, and waiting for a thread

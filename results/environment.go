@@ -43,9 +43,8 @@ type Disk struct {
 	Mount      string `json:"mount"`      // options of the mount and of its file system: "rw,noatime,data=ordered"
 }
 
-// Probe describes this machine, with the filesystem that holds path. If path does not
-// exist yet, its nearest existing parent counts. What cannot be found out stays empty, and
-// does not make a run fail.
+// Probe describes this machine, with the filesystem that holds path. If path does not exist yet, its
+// nearest existing parent counts. A property that cannot be determined stays empty, and is not an error.
 func Probe(path string) Environment {
 	return probe(os.DirFS("/"), nearestExisting(path))
 }
@@ -201,8 +200,8 @@ func (m *mount) describeOptions() string {
 	return strings.Join(all, ",")
 }
 
-// selectedOption returns the word in brackets of "always [madvise] never", or all of a
-// line that has none.
+// selectedOption returns the word in brackets of "always [madvise] never", or the whole line if it has
+// no brackets.
 func selectedOption(line string) string {
 	_, rest, _ := strings.Cut(line, "[")
 	if word, _, ok := strings.Cut(rest, "]"); ok {
@@ -264,8 +263,7 @@ func tighterLimit[T int64 | float64](a, b T) T {
 	return a
 }
 
-// CoresOf names the cores of a machine: "8 cores", or "2 of 8 cores" in a container that may use
-// no more.
+// CoresOf names the cores of a machine: "8 cores", or "2 of 8 cores" in a container with a CPU limit.
 func CoresOf(cores int, limit float64) string {
 	if limit > 0 && limit < float64(cores) {
 		return fmt.Sprintf("%g of %d cores", limit, cores)
@@ -282,10 +280,10 @@ type Calibration struct {
 	AppendBytesSec float64   `json:"appendBytesSec"` // sequential writes, synced once a second
 	SyncP50        int64     `json:"syncP50"`        // µs of an append of 4 KiB and fdatasync
 	SyncP99        int64     `json:"syncP99"`        // µs
-	SyncsPerSec    float64   `json:"syncsPerSec"`    // one after the other
+	SyncsPerSec    float64   `json:"syncsPerSec"`    // sequential syncs per second
 	TimerP50       int64     `json:"timerP50"`       // µs by which a sleeper wakes up late
 	TimerP999      int64     `json:"timerP999"`      // µs
-	RecordNanos    float64   `json:"recordNanos"`    // recording of one message by this program
+	RecordNanos    float64   `json:"recordNanos"`    // ns that rmqbench needs to record one message
 	Dir            string    `json:"folder"`         // whose disk was measured
 	Cores          int       `json:"cores"`
 }

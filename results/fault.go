@@ -17,20 +17,21 @@ type Fault struct {
 	// consume, total and again. The parts, which add up to client, are detect, elect, switch, publish, connect, learn and
 	// acknowledge.
 	Gap map[string]int64 `json:"gap"`
-	// Open names the total gaps that were still open when the observation ended. In Gap they last until then.
+	// Open names the total gaps that were still open when the observation ended. In Gap, these gaps last until the end of
+	// the observation.
 	Open []string `json:"open,omitempty"`
 
-	Node      string `json:"node,omitempty"`   // the node into which it was injected
-	Broker    string `json:"broker,omitempty"` // the broker that was probed; the node's own, if that is a broker
+	Node      string `json:"node,omitempty"`   // the node into which the fault was injected
+	Broker    string `json:"broker,omitempty"` // the broker that was probed; the node itself, if it is a broker
 	Role      string `json:"role,omitempty"`   // of the node at that moment: master, slave, leader, follower, …
 	ForMillis int64  `json:"forMillis,omitempty"`
 	Ready     int    `json:"ready,omitempty"` // replicas that were eligible as master at that moment
 
 	Steps  []FaultStep `json:"steps,omitempty"`  // the steps of recovery that were observed, in order
 	Queues []QueueGap  `json:"queues,omitempty"` // what the workload's clients saw, per queue
-	// MissingCount counts the messages that were acknowledged before the fault, and in no queue at the end.
+	// MissingCount counts the messages that were acknowledged before the fault, but were in no queue at the end.
 	MissingCount int64     `json:"missingCount,omitempty"`
-	Missing      []Missing `json:"missing,omitempty"` // the first hundred of them
+	Missing      []Missing `json:"missing,omitempty"` // the first hundred missing messages
 	Unread       bool      `json:"unread,omitempty"`  // the topics could not be read back, so missing messages are unknown
 	// Notes are sentences about what was unusual.
 	Notes     []string       `json:"notes,omitempty"`
@@ -44,18 +45,18 @@ const Died = "died"
 // GapClient.
 const (
 	GapDetect      = "detect"      // until the controllers consider the master dead
-	GapElect       = "elect"       // until they have elected a new one
-	GapSwitch      = "switch"      // until it accepts messages
-	GapPublish     = "publish"     // until the name servers show it
+	GapElect       = "elect"       // until the controllers have elected a new master
+	GapSwitch      = "switch"      // until the new master accepts messages
+	GapPublish     = "publish"     // until the name servers show the new master
 	GapConnect     = "connect"     // until a new client is served
-	GapLearn       = "learn"       // until the workload's clients send to it
-	GapAcknowledge = "acknowledge" // until they are served in every queue
+	GapLearn       = "learn"       // until the workload's clients send to the new master
+	GapAcknowledge = "acknowledge" // until the workload's clients are served in every queue
 )
 
 // Total gaps.
 const (
 	GapServer  = "server"  // for a client that fetches the route and reconnects for every send
-	GapRead    = "read"    // for such a consumer, until it can read what was sent since the fault
+	GapRead    = "read"    // for a new consumer, until it can read what was sent since the fault
 	GapClient  = "client"  // for the workload's clients, until each queue has acknowledgements again
 	GapConsume = "consume" // until each queue is consumed again
 	GapTotal   = "total"   // no acknowledgement in any queue of any broker
@@ -67,15 +68,15 @@ var GapParts = []string{GapDetect, GapElect, GapSwitch, GapPublish, GapConnect, 
 
 // Steps that can be seen after a fault.
 const (
-	StepSilent       = "silent"       // the first send that was not served: of a new client if the fault was probed
+	StepSilent       = "silent"       // the first send that was not served; by a new client if the fault was probed
 	StepDetected     = "detected"     // the controllers consider the node dead
 	StepElected      = "elected"      // the controllers have elected a new master
 	StepSwitched     = "switched"     // the new master acknowledges sends
-	StepPublished    = "published"    // the name servers show it as master
+	StepPublished    = "published"    // the name servers show the new master
 	StepServed       = "served"       // a new client is served
-	StepLearned      = "learned"      // one of the workload's clients sends to it
+	StepLearned      = "learned"      // one of the workload's clients sends to the new master
 	StepAcknowledged = "acknowledged" // the workload's clients are served in every queue
-	StepReadable     = "readable"     // a new consumer can read what was sent since
+	StepReadable     = "readable"     // a new consumer can read what was sent since the fault
 	StepConsumed     = "consumed"     // messages are consumed from every queue
 	StepAgain        = "again"        // the workload's clients stop being served again
 	StepLed          = "led"          // the controllers have a new leader
@@ -96,15 +97,14 @@ type FaultStep struct {
 // MaxQueueGaps bounds Fault.Queues; the longest gaps are kept.
 const MaxQueueGaps = 128
 
-// QueueGap is the longest time after a fault in which clients waited for a queue and
-// none was served.
+// QueueGap is the longest time after a fault in which clients waited for a queue and no client was served.
 type QueueGap struct {
 	Group string `json:"group"` // consumer group; empty for sends
 	Queue string `json:"queue"` // "broker-a/3"
-	// FromMicros and ToMicros are after the fault.
+	// FromMicros and ToMicros are relative to the time of the fault.
 	FromMicros int64 `json:"fromMicros"`
 	ToMicros   int64 `json:"toMicros"`
-	Open       bool  `json:"open,omitempty"` // it had not ended when the observation ended
+	Open       bool  `json:"open,omitempty"` // the gap had not ended when the observation ended
 }
 
 // Millis returns the length of the gap.
@@ -117,14 +117,14 @@ type Missing struct {
 	Broker   string `json:"broker"` // empty if the location is no longer known
 	Queue    int    `json:"queue"`
 	Offset   int64  `json:"offset"`
-	// TopicIndex is that of Violation.
+	// TopicIndex has the same meaning as Violation.TopicIndex.
 	TopicIndex *int `json:"topicIndex,omitempty"`
 	// Consumed says that a consumer had received the message before it was gone.
 	Consumed bool `json:"consumed"`
 }
 
-// Length returns how long a gap was, in microseconds; +Inf if it had not ended. ok is
-// false if that is unknown.
+// Length returns the length of a gap in microseconds, or +Inf if the gap had not ended. ok is false if the length is
+// unknown.
 func (f *Fault) Length(gap string) (micros float64, ok bool) {
 	if slices.Contains(f.Open, gap) {
 		return math.Inf(1), true
@@ -133,8 +133,8 @@ func (f *Fault) Length(gap string) (micros float64, ok bool) {
 	return float64(ms) * 1000, ok
 }
 
-// LongestGap returns the longest gap of one kind among all faults with an action, as Length
-// does. ok is false if there was no such fault, or if the gap of one is unknown.
+// LongestGap returns the longest gap of one kind among all faults with an action, as Length does. ok is false if there was
+// no such fault, or if the gap of any such fault is unknown.
 func (r *Run) LongestGap(action, gap string) (micros float64, ok bool) {
 	for i := range r.Faults {
 		f := &r.Faults[i]
@@ -150,8 +150,8 @@ func (r *Run) LongestGap(action, gap string) (micros float64, ok bool) {
 	return micros, ok
 }
 
-// Probed reports whether probes observed the cluster. Otherwise there are only the gaps of the workload's clients, and
-// it is unknown how much of them was due to the cluster.
+// Probed reports whether probes observed the cluster. Otherwise there are only the gaps of the workload's clients, and it is
+// unknown how much of these gaps the cluster caused.
 func (f *Fault) Probed() bool {
 	_, ok := f.Gap[GapServer]
 	return ok

@@ -20,11 +20,11 @@ type Features struct {
 	Targets []FeatureTarget `json:"targets"`
 }
 
-// FeatureTarget has the experiments on one target. All targets have the same ones, in the same order.
+// FeatureTarget has the experiments on one target. All targets have the same experiments, in the same order.
 type FeatureTarget struct {
 	Profile     string       `json:"profile"`
 	Driver      string       `json:"driver"`
-	Version     string       `json:"version,omitempty"` // of its brokers, if known
+	Version     string       `json:"version,omitempty"` // of the target's brokers, if known
 	Experiments []Experiment `json:"experiments"`
 }
 

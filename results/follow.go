@@ -20,8 +20,8 @@ type Follower struct {
 	offset int64     // of the first line of the timeline that was not read
 }
 
-// Follow returns a Follower that has read nothing yet. Its arguments are those of OpenFS, and the
-// files must implement io.ReaderAt.
+// Follow returns a Follower that has read nothing yet. The arguments are the same as for OpenFS, and the files
+// must implement io.ReaderAt.
 func Follow(files fs.FS, dir string) *Follower {
 	return &Follower{Record: &Record{Dir: dir, files: files}}
 }
@@ -44,7 +44,7 @@ func (f *Follower) Refresh() error {
 	defer file.Close()
 	lines := bufio.NewScanner(io.NewSectionReader(file.(io.ReaderAt), f.offset, math.MaxInt64))
 	lines.Buffer(nil, maxLogLine)
-	for lines.Split(wholeLines); lines.Scan(); { // it stops at a line that is being written
+	for lines.Split(wholeLines); lines.Scan(); { // the scanner stops at a line that is still being written
 		var p Point
 		if f.offset += int64(len(lines.Bytes())) + 1; json.Unmarshal(lines.Bytes(), &p) == nil { // Open reports bad lines
 			f.AddPoint(p)

@@ -29,11 +29,11 @@ import (
 //	"StartTimestamp","Interval_Length","Interval_Max","Interval_Compressed_Histogram"
 //	Tag=rush,12.000,1.000,3.207,HISTFAAAA…
 //
-// StartTimestamp and Interval_Length are seconds, the former since BaseTime.
+// StartTimestamp and Interval_Length are seconds; the start counts from BaseTime.
 // Interval_Max is milliseconds here (it is for people; readers take the maximum
 // from the histogram). The last column is the base64 of a V2 compressed
 // histogram. A line without a tag has no Tag= field. The HistogramLogProcessor
-// of the Java library sums up the lines without a tag, or those of one -tag:
+// of the Java library sums up the lines without a tag, or the lines of one -tag:
 //
 //	HistogramLogProcessor -i send.hlog -outputValueUnitRatio 1000
 
@@ -82,15 +82,14 @@ func cleanTag(tag string) string {
 	}, tag)
 }
 
-// ErrTorn reports an interval log that ends in the middle of a line, because its writer
-// was killed. All intervals before that line have been passed on.
+// ErrTorn reports an interval log that ends in the middle of a line, because its writer was killed. All intervals
+// before that line have been passed to the callback.
 var ErrTorn = i18n.Errorf("the log ends within a line")
 
-// maxLogLine bounds one line of a log: the largest histogram of our geometry
-// takes well under 1 MiB of base64.
+// maxLogLine bounds one line of a log: the largest histogram from NewHistogram takes well under 1 MiB of base64.
 const maxLogLine = 4 << 20
 
-// decoding adapts f to ScanLog: it gives f each interval with its histogram.
+// decoding adapts f to ScanLog: it decodes the histogram of each interval before it calls f.
 func decoding(f func(Interval) error) func(Interval, []byte) error {
 	return func(i Interval, encoded []byte) (err error) {
 		if i.Histogram, err = hdrhistogram.Decode(encoded); err != nil {
@@ -107,8 +106,9 @@ type Cursor struct {
 	base   float64
 }
 
-// scan calls f for each interval after c, and moves c past each that f accepts. It stops at the first error of f.
-// It returns ErrTorn if the last line is torn. For any other line that is not an interval, the error names the line.
+// scan calls f for each interval after c, and moves c past each interval for which f returns nil. It stops at the
+// first error of f. It returns ErrTorn if the last line is torn. For any other line that is not an interval, the
+// error names the line.
 func (c *Cursor) scan(r io.Reader, f func(i Interval, encoded []byte) error) error {
 	s := bufio.NewScanner(r)
 	s.Buffer(nil, maxLogLine)
@@ -139,8 +139,9 @@ func (c *Cursor) scan(r io.Reader, f func(i Interval, encoded []byte) error) err
 	return s.Err()
 }
 
-// ScanLog is Intervals for the lines after a cursor, which it advances, so that a growing log is read only once.
-// Instead of Interval.Histogram, f gets the text for a Decoder, which is valid during the call.
+// ScanLog is like Intervals, but reads only the lines after the cursor and advances the cursor, so that a growing
+// log is read only once. Instead of Interval.Histogram, f gets the encoded text for a Decoder. The text is valid
+// only during the call.
 func (r *Record) ScanLog(name string, c *Cursor, f func(i Interval, encoded []byte) error) error {
 	file, err := r.Files().Open(name + ".hlog")
 	if errors.Is(err, fs.ErrNotExist) {
@@ -217,8 +218,8 @@ const (
 	v2CompressedCookie = hdrhistogram.V2CompressedEncodingCookieBase | 0x10
 )
 
-// encoder writes histograms in the compressed V2 format. Unlike the library's Encode it reuses its buffers,
-// which would otherwise be over a megabyte of garbage per histogram during a measurement.
+// encoder writes histograms in the compressed V2 format. Unlike the library's Encode, encoder reuses its buffers,
+// which avoids over a megabyte of garbage per histogram during a measurement.
 type encoder struct {
 	raw    []byte
 	zipped bytes.Buffer
@@ -280,9 +281,8 @@ func appendV2(dst []byte, s *hdrhistogram.Snapshot) []byte {
 	return dst
 }
 
-// Names of the interval logs of a run; the file of each is NAME.hlog. Values
-// are microseconds, of all groups together. A line is one interval of the run; its tag,
-// if it has one, is the phase that its samples belong to.
+// Names of the interval logs of a run; the file of each is NAME.hlog. Values are microseconds, of all groups
+// together. Each line is one interval of the run. A line's optional tag is the phase that the samples belong to.
 const (
 	LogSend         = "send"          // latency of acknowledged sends, from the intended time
 	LogSendService  = "send-service"  // the same sends, from the actual call
@@ -290,15 +290,14 @@ const (
 	LogReceive      = "receive"       // intended send time until the consumer's handler
 	LogReply        = "reply"         // intended time of a request until its reply
 	LogReplyService = "reply-service" // the same requests, from the actual call
-	LogDelivery     = "delivery"      // the time that a delayed message was due until the consumer got it
-	LogEarly        = "early"         // the consumer's handler until a delayed message would have been due
+	LogDelivery     = "delivery"      // from the due time of a delayed message until the consumer got it
+	LogEarly        = "early"         // from an early delivery until the delayed message was due
 	LogLateness     = "lateness"      // actual call minus intended time
 )
 
-// LogPhases is the log of whole phases, written when a run ends. It has one line for each
-// phase, log and group, with the tag of PhaseTag. Its samples belong to the phase of their
-// intended time, like those of the summary. A line of any other log has the samples that
-// became known within its interval, from any phase.
+// LogPhases is the log of whole phases, written when a run ends. It has one line for each phase, log and group, with
+// the tag of PhaseTag. As in the summary, each sample belongs to the phase of its intended time. A line of any other
+// log has the samples that became known within its interval, from any phase.
 const LogPhases = "phases"
 
 // PhaseTag returns the tag of a line of LogPhases: "send/checkout/rush", or "send//rush"
@@ -318,7 +317,7 @@ const (
 type Timing struct {
 	Log, Operation, From string
 	Of                   func(*Operation) *Latency
-	Tag                  string // of its line in LogPhases; set by TimedOperations
+	Tag                  string // of the latency's line in LogPhases; set by TimedOperations
 }
 
 // TimedOperations yields each operation of the phase and of its brokers with each Timing that applies to it.

@@ -37,8 +37,8 @@ func normalize(run Run) Run {
 }
 
 // storable returns a deep copy of v with times in UTC, empty lists and maps instead of null, and -1 for NaN and
-// infinities. JSON cannot represent those, and no metric is negative, so the value stands out instead of making the
-// whole run unsavable. Optional fields that are zero stay so.
+// infinities. JSON cannot represent NaN and infinities, and a single such value would prevent saving the run. No
+// metric is negative, so -1 stands out. Optional fields that are zero stay zero.
 func storable[T any](v T) T { return storableValue(reflect.ValueOf(v)).Interface().(T) }
 
 func storableValue(v reflect.Value) reflect.Value {

@@ -20,14 +20,14 @@ const (
 	digits        = 3
 )
 
-// NewHistogram returns an empty histogram of the geometry that all histograms
-// of a run share, so that any two can be merged without loss.
+// NewHistogram returns an empty histogram with the range and precision that all histograms of a run share, so
+// that any two histograms can be merged without loss.
 func NewHistogram() *hdrhistogram.Histogram {
 	return hdrhistogram.New(lowestMicros, highestMicros, digits)
 }
 
-// MinSamples returns how many samples percentile q (0…100) needs to mean anything: at
-// least one sample must lie beyond it. p99 needs 100, p99.9 1,000 and p99.99 10,000.
+// MinSamples returns how many samples percentile q (0…100) needs to be meaningful: at least one sample must lie
+// beyond the percentile. p99 needs 100, p99.9 1,000 and p99.99 10,000.
 func MinSamples(q float64) int64 {
 	if q <= 50 || q >= 100 { // p100 is the maximum, which one sample provides
 		return 1
@@ -40,7 +40,8 @@ func (l *Latency) fields() map[string]**int64 {
 	return map[string]**int64{"p50": &l.P50, "p90": &l.P90, "p95": &l.P95, "p99": &l.P99, "p99.9": &l.P999, "p99.99": &l.P9999}
 }
 
-// percentilePattern matches a percentile at the end of a name. Each has one spelling, without needless zeros.
+// percentilePattern matches a percentile at the end of a name. Each percentile has one spelling, without needless
+// zeros.
 var percentilePattern = regexp.MustCompile(`(?:^|\.)(p(?:100|[1-9]\d?|[1-9]?\d\.\d{0,3}[1-9]))$`)
 
 // PercentileIn returns the percentile that the name of a metric ends with, "p33.3" for "rush.send.p33.3", or "".
@@ -51,8 +52,8 @@ func PercentileIn(metric string) string {
 	return ""
 }
 
-// Percentile returns the number behind the name of a percentile: 99.9 for "p99.9". It is above 0 and at most 100,
-// with up to four decimals. ok is false for all other names.
+// Percentile returns the number behind the name of a percentile: 99.9 for "p99.9". The number is above 0 and at
+// most 100, with up to four decimals. ok is false for all other names.
 func Percentile(name string) (q float64, ok bool) {
 	if name == "" || PercentileIn(name) != name {
 		return 0, false
@@ -71,7 +72,7 @@ func SortPercentiles(names []string) []string {
 	return slices.Compact(names)
 }
 
-// At returns a percentile by its name, nil if l does not have it.
+// At returns a percentile by its name, or nil if l has no value for that percentile.
 func (l *Latency) At(name string) *int64 {
 	if us := l.fields()[name]; us != nil {
 		return *us
@@ -83,21 +84,22 @@ func (l *Latency) At(name string) *int64 {
 // (see MinSamples). A nil histogram counts as empty.
 func LatencyOf(h *hdrhistogram.Histogram) Latency { return LatencyOfDue(h, 0) }
 
-// LatencyOfDue summarizes all messages that were due. h holds the successful ones, as for LatencyOf. The failed
-// ones rank slower than all in h, and a percentile that falls among them is nil. The percentiles among others
-// are computed in addition to the usual ones.
+// LatencyOfDue summarizes all messages that were due. h holds the successful messages, as for LatencyOf. Failed
+// messages rank slower than every sample in h, and a percentile that falls among them is nil. others names
+// percentiles to compute in addition to the default percentiles.
 func LatencyOfDue(h *hdrhistogram.Histogram, failed int64, others ...string) Latency {
 	return LatencyOfBuckets(bucketsOf(h), failed, others...)
 }
 
-// Bucket is the number of samples in one bucket of NewHistogram, which Micros names by any of its values.
+// Bucket is the number of samples in one bucket of NewHistogram. Micros is any value within the bucket.
 type Bucket struct{ Micros, Count int64 }
 
 func (b Bucket) width() int64   { return 1 << max(0, bits.Len64(uint64(b.Micros))-bucketBits-1) }
 func (b Bucket) lowest() int64  { return b.Micros &^ (b.width() - 1) }
 func (b Bucket) highest() int64 { return b.Micros | (b.width() - 1) }
 
-// bucketsOf takes one pass over h, whereas each of the library's statistics takes its own.
+// bucketsOf returns the non-empty buckets of h in one pass. The library would take a separate pass for each
+// statistic.
 func bucketsOf(h *hdrhistogram.Histogram) (all []Bucket) {
 	if h != nil {
 		for micros, n := range Counts(h.Export().Counts).Buckets {
@@ -113,7 +115,7 @@ func LatencyOfBuckets(all []Bucket, failed int64, others ...string) Latency {
 	for _, b := range all {
 		l.Count += b.Count
 	}
-	for _, b := range all { // with the library's rounding, which stored runs have
+	for _, b := range all { // round like the library, to match stored runs
 		l.Mean += float64(b.Count) * float64(b.lowest()+b.width()/2) / float64(l.Count)
 	}
 	if len(all) > 0 {
@@ -125,7 +127,8 @@ func LatencyOfBuckets(all []Bucket, failed int64, others ...string) Latency {
 	return l
 }
 
-// compute sets a percentile from the buckets that l summarizes; it is nil without them. Other names are ignored.
+// compute sets the named percentile from all, the buckets that l summarizes. Without buckets the percentile is
+// nil. Names that are not percentiles are ignored.
 func (l *Latency) compute(name string, all []Bucket) {
 	q, ok := Percentile(name)
 	if !ok {
@@ -145,14 +148,15 @@ func (l *Latency) compute(name string, all []Bucket) {
 	l.Others[name] = us
 }
 
-// hasValue reports whether percentile q has enough samples, and falls among the successful ones.
+// hasValue reports whether percentile q has enough samples, and falls among the successful messages.
 func (l *Latency) hasValue(q float64) bool {
 	rank, enough := l.rank(q)
 	return enough && rank <= l.Count
 }
 
-// AddPercentiles computes, for every latency of the run, the percentiles that names end with ("p75" or
-// "rush.send.p75") from the stored histograms. Metrics and reports then include them. Other names are ignored.
+// AddPercentiles computes additional percentiles for every latency of the run from the stored histograms. Each
+// name must end with a percentile ("p75" or "rush.send.p75"); other names are ignored. Metrics and reports then
+// include these percentiles.
 func (r *Record) AddPercentiles(names ...string) {
 	samples := sync.OnceValue(r.PhaseSamples)
 	always := new(Latency).fields()
@@ -174,7 +178,7 @@ func (r *Record) AddPercentiles(names ...string) {
 				if l.hasValue(q) {
 					h = samples()[m.Tag]
 				}
-				if h != nil && h.TotalCount() != l.Count { // a damaged log, or one of intervals
+				if h != nil && h.TotalCount() != l.Count { // the log is damaged, or the samples come from an interval log
 					h = nil
 				}
 				l.compute(name, bucketsOf(h))
@@ -190,9 +194,9 @@ func (l *Latency) rank(q float64) (place int64, ok bool) {
 	return nearestRank(q, all), all >= MinSamples(q)
 }
 
-// ValueAtPercentile returns percentile q (0…100) of h, or 0 if h is empty. The result equals
-// that of getValueAtPercentile in Java's HdrHistogram 2.2.2. Use it instead of the method of
-// h, which rounds the rank to the nearest integer and so often returns the sample below.
+// ValueAtPercentile returns percentile q (0…100) of h, or 0 if h is empty. The result equals that of
+// getValueAtPercentile in Java's HdrHistogram 2.2.2. Use this function instead of the method of h, which rounds
+// the rank to the nearest integer and so often returns the next lower sample.
 func ValueAtPercentile(h *hdrhistogram.Histogram, q float64) int64 {
 	if h.TotalCount() == 0 {
 		return 0
@@ -200,8 +204,8 @@ func ValueAtPercentile(h *hdrhistogram.Histogram, q float64) int64 {
 	return valueAtRank(h, nearestRank(q, h.TotalCount()))
 }
 
-// nearestRank returns the rank of percentile q among n samples, ceil(q/100 × n), from 1. q is
-// lowered by one ulp, so that a rounding error cannot raise a whole rank to the next one.
+// nearestRank returns the rank of percentile q among n samples, ceil(q/100 × n), from 1. q is lowered by one ulp,
+// so that a rounding error cannot raise an exact integer rank by one.
 func nearestRank(q float64, n int64) int64 {
 	return min(n, max(1, int64(math.Ceil(math.Nextafter(q, math.Inf(-1))*float64(n)/100))))
 }
@@ -213,7 +217,7 @@ func valueAtRank(h *hdrhistogram.Histogram, rank int64) int64 {
 }
 
 // AmongFailures reports whether a statistic has no value because it falls among failed messages. name is a
-// percentile, "max" or "mean"; the last two have no value after a single failure.
+// percentile, "max" or "mean"; "max" and "mean" have no value once any message has failed.
 func (l *Latency) AmongFailures(name string) bool {
 	if name == "max" || name == "mean" {
 		return l.Failed > 0
@@ -261,8 +265,8 @@ func (sums Histograms) Add(key string, h *hdrhistogram.Histogram) {
 }
 
 // Latency holds percentiles in microseconds over all messages that were due. A failed message ranks slower than
-// all successful ones, and a percentile that falls among failed messages is nil. So is one with too few samples
-// (see MinSamples). Min, Mean and Max cover only successful messages.
+// all successful messages, and a percentile that falls among failed messages is nil. A percentile with too few
+// samples is nil too (see MinSamples). Min, Mean and Max cover only successful messages.
 type Latency struct {
 	Count int64   `json:"count"` // successful messages
 	Min   int64   `json:"min"`
@@ -278,9 +282,9 @@ type Latency struct {
 	// Failed counts the errors of every Outcome: messages that were rejected, timed out or never sent. For
 	// receive and delivery it counts the expected messages that never arrived, unless they were skipped.
 	Failed int64 `json:"failed,omitempty"`
-	// Others has further percentiles by name, which were asked for; see Record.AddPercentiles.
+	// Others holds the additional percentiles that were requested, by name; see Record.AddPercentiles.
 	Others map[string]*int64 `json:"others,omitempty"`
 }
 
-// IsOneWay reports whether the operation has one-way sends, and no acknowledged one.
+// IsOneWay reports whether the operation has one-way sends, and no acknowledged sends.
 func (o *Operation) IsOneWay() bool { return o.OneWay > 0 && o.Count == 0 }

@@ -6,10 +6,9 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// Consistency holds the results of the checks that Jepsen's queue checker
-// (jepsen.tests.kafka) makes on offsets. A nil count means "not checked": the driver, the
-// consumer mode or the run could not tell. Each anomaly has a violation kind of the same
-// name as its count.
+// Consistency holds the results of the checks that Jepsen's queue checker (jepsen.tests.kafka) makes on offsets. A nil
+// count means "not checked": the driver, the consumer mode or the run did not allow the check. Each anomaly has a
+// violation kind of the same name as its count.
 type Consistency struct {
 	// OffsetMismatches counts messages that were received from another broker, queue or
 	// offset than their acknowledgement named. A message that was received from two offsets
@@ -32,11 +31,11 @@ type ConsumerOrder struct {
 	// SkippedOffsets counts offsets that consumers passed over, other than by a rewind or
 	// because retention had deleted them.
 	SkippedOffsets *int64 `json:"skippedOffsets"`
-	// BackwardSteps counts the times that a consumer fetched an offset at or below the
-	// previous one, other than after a rewind, a rebalance or a fault.
+	// BackwardSteps counts the times that a consumer fetched an offset at or below the previous offset, other than
+	// after a rewind, a rebalance or a fault.
 	BackwardSteps *int64 `json:"backwardSteps"`
 	// Gaps counts the sequence numbers that are missing among the messages of other rmqbench runs. Only a run without
-	// producers has it. A send that failed or was rolled back leaves a gap too.
+	// producers counts gaps. A send that failed or was rolled back leaves a gap too.
 	Gaps *int64 `json:"gaps,omitempty"`
 }
 
@@ -138,7 +137,7 @@ type Observation struct {
 // LedgerFile is the name of the ledger's file in a run's directory; see package workloads/ledger.
 const LedgerFile = "ledger.bin"
 
-// MaxViolations is how many violations of each kind a ledger names. It counts all of them.
+// MaxViolations is how many violations of each kind a ledger lists individually. The counts include all violations.
 const MaxViolations = 100
 
 // Kinds of violations.
@@ -154,7 +153,8 @@ const (
 	KindNotReplayed  = "notReplayed"  // after the offset of a rewind, and not delivered again
 )
 
-// add adds the counts of another run.
+// add adds another run's counts of sends, deliveries and consistency checks, and appends that run's groups. The totals
+// of explained repeats, rewinds, dead letters, early deliveries and transactions are not added.
 func (l *Ledger) add(o *Ledger) {
 	l.Sent, l.Acked, l.Failed, l.Unknown = l.Sent+o.Sent, l.Acked+o.Acked, l.Failed+o.Failed, l.Unknown+o.Unknown
 	l.Received, l.Lost, l.Duplicated, l.OutOfOrder = l.Received+o.Received, l.Lost+o.Lost, l.Duplicated+o.Duplicated, l.OutOfOrder+o.OutOfOrder
@@ -169,10 +169,10 @@ func (l *Ledger) add(o *Ledger) {
 type Ledger struct {
 	Sent       int64       `json:"sent"`
 	Acked      int64       `json:"acked"`
-	Failed     int64       `json:"failed"`  // the broker responded with an error
-	Unknown    int64       `json:"unknown"` // no response: they may or may not have been stored
+	Failed     int64       `json:"failed"`  // the broker responded with an error, or the message could not be sent
+	Unknown    int64       `json:"unknown"` // no response: the message may or may not have been stored
 	Received   int64       `json:"received"`
-	Lost       int64       `json:"lost"`       // acked, never received by some group that should have
+	Lost       int64       `json:"lost"`       // acknowledged, but never received by a group that should have received it
 	Duplicated int64       `json:"duplicated"` // received again by the same group
 	OutOfOrder int64       `json:"outOfOrder"` // per key, where the workload asks for order
 	Corrupt    int64       `json:"corrupt"`    // body is not what was sent
@@ -181,28 +181,28 @@ type Ledger struct {
 
 	// Repeated deliveries that have a cause, and so are not duplicates.
 	Retried     int64 `json:"retried"`          // the consumer had failed the message
-	Replayed    int64 `json:"replayed"`         // the group had been rewound to before it
-	Redelivered int64 `json:"redelivered"`      // not yet committed when members or a broker came or went
-	Copies      int64 `json:"copies,omitempty"` // stored more than once, because the client had sent them again
+	Replayed    int64 `json:"replayed"`         // the group had been rewound to an offset at or before the message
+	Redelivered int64 `json:"redelivered"`      // not yet committed at a rebalance, or when a broker failed or returned
+	Copies      int64 `json:"copies,omitempty"` // stored more than once, because the client had resent the message
 
 	// Resent counts the attempts that a client made on its own, after the first attempt of a send had failed.
 	Resent int64 `json:"resent,omitempty"`
 
 	NotReplayed     int64 `json:"notReplayed"`     // after the offset of a rewind, and not delivered again
-	Dead            int64 `json:"dead"`            // in a dead letter queue, after the consumer had failed them too often
+	Dead            int64 `json:"dead"`            // in a dead letter queue, after the consumer had failed too often
 	Early           int64 `json:"early"`           // delivered before they were due
 	RolledBack      int64 `json:"rolledBack"`      // half messages that were rolled back
 	Visible         int64 `json:"visible"`         // rolled back, and received nevertheless
-	UnknownReceived int64 `json:"unknownReceived"` // of Unknown, received by some group: they had been stored
+	UnknownReceived int64 `json:"unknownReceived"` // the part of Unknown that some group received, and so was stored
 	FailedReceived  int64 `json:"failedReceived"`  // of Failed, received by some group
 
-	// Left are acknowledged messages that their group had not reached when the run ended:
-	// it is unknown whether they are lost.
+	// Left counts the acknowledged messages that their group had not reached when the run ended. Whether these messages
+	// are lost is unknown.
 	Left int64 `json:"left"`
-	// Unchecked are acknowledged messages that no consumer group subscribed to, by topic or by filter.
+	// Unchecked counts the acknowledged messages that no consumer group subscribed to, by topic or by filter.
 	Unchecked int64 `json:"unchecked,omitempty"`
-	// NotReached are messages after the offset of a rewind that had not come again, and
-	// that their group had not reached when the run ended.
+	// NotReached counts the messages that a rewind should replay, but that the group had not reached again when the run
+	// ended.
 	NotReached int64 `json:"notReached"`
 
 	// ConsumesOnly means that the run had no producers, and has only ConsumerOnlyCounts. Identified is then the part of
@@ -214,8 +214,8 @@ type Ledger struct {
 
 	Groups []GroupLedger `json:"groups"` // by consumer group
 
-	// NotChecked names the counts that are not measurements (see Coverage), for other programs that read
-	// run.json. Encode derives it; Go code should use Run.Coverage.
+	// NotChecked names the counts that are not measurements (see Coverage), for other programs that read run.json.
+	// Encode derives this list; Go code should use Run.Coverage.
 	NotChecked []string `json:"notChecked,omitempty"`
 }
 
@@ -235,9 +235,10 @@ type GroupLedger struct {
 	Dead        int64  `json:"dead"`
 	Left        int64  `json:"left"`
 	NotReached  int64  `json:"notReached"`
-	Unordered   bool   `json:"unordered,omitempty"` // the order of its messages was not checked
+	Unordered   bool   `json:"unordered,omitempty"` // the order of the group's messages was not checked
 
-	// These make the counts add up: Expected + Unacknowledged + Unretried = Received + Lost + Left + Skipped.
+	// The following fields make the counts add up: Expected + Unacknowledged + Unretried = Received + Lost + Left +
+	// Skipped.
 
 	// Unacknowledged is the part of Received whose sends were not acknowledged, or were rolled back.
 	Unacknowledged int64 `json:"unacknowledged,omitempty"`
@@ -271,7 +272,7 @@ func (l *Ledger) Value(group, metric string) (n int64, ok bool) {
 	return n, ok
 }
 
-// counts returns those counts of a group that the whole run has too, by their names in JSON.
+// counts returns the counts of a group that also exist for the whole run, by their names in JSON.
 func (g *GroupLedger) counts() map[string]int64 {
 	return map[string]int64{
 		"received": g.Received, "lost": g.Lost, "duplicated": g.Duplicated, "outOfOrder": g.OutOfOrder, "retried": g.Retried,
@@ -302,21 +303,21 @@ func (l *Ledger) GroupsWithUnknownTotal() (names []string) {
 	return names
 }
 
-// Violation names one message or offset that failed a check. What is not known of it is -1.
+// Violation names one message or offset that failed a check. Numbers that are unknown are -1.
 type Violation struct {
 	Kind     string `json:"kind"`
-	Group    string `json:"group"` // consumer group that saw, or missed, it
+	Group    string `json:"group"` // the consumer group that received or missed the message
 	Producer int    `json:"producer"`
 	Sequence int64  `json:"sequence"`
 	Broker   string `json:"broker"`
 	Queue    int    `json:"queue"`
 	Offset   int64  `json:"offset"`
-	Retry    bool   `json:"retry"` // the queue is one of the group's retry topic
-	// TopicIndex says which of the topics with a count has the queue: 17 for orders-17. It is nil for a single topic.
+	Retry    bool   `json:"retry"` // the queue belongs to the group's retry topic
+	// TopicIndex identifies the topic if the workload defines several topics with a count: 17 for orders-17. It is nil
+	// for a single topic.
 	TopicIndex *int `json:"topicIndex,omitempty"`
-	// Earlier is what the violation contradicts, if that is known: the acknowledgement for an
-	// offset mismatch, the other message for an offset conflict, and the offset that was
-	// fetched before for a backward step.
+	// Earlier is what the violation contradicts, if known: the acknowledgement for an offset mismatch, the other
+	// message for an offset conflict, and the offset that was fetched before for a backward step.
 	Earlier Observation `json:"earlier,omitzero"`
 }
 
@@ -328,11 +329,11 @@ type Coverage int
 const (
 	Checked    Coverage = iota // the count is a measurement
 	NotChecked                 // the run had no message that the check applies to
-	NotKnown                   // there were such messages, but the run cannot tell what became of all of them
+	NotKnown                   // there were such messages, but the outcome of some is unknown
 )
 
-// Coverage returns the coverage of a count, named as for Ledger.Value, for one consumer group or for the whole
-// run (""). Any name that is not listed here is a check of deliveries.
+// Coverage returns the coverage of a count, named as for Ledger.Value, for one consumer group or for the whole run
+// (""). A name without a rule of its own is treated as a check of deliveries.
 func (r *Run) Coverage(group, metric string) Coverage {
 	l := &r.Ledger
 	count := func(name string) int64 { n, _ := l.Value(group, name); return n }
@@ -365,7 +366,7 @@ func (r *Run) Coverage(group, metric string) Coverage {
 		if count("left") > 0 || slices.ContainsFunc(groups, func(g GroupLedger) bool { return g.Expected < 0 }) {
 			return NotKnown
 		}
-		// A group may receive messages whose sends failed, but only acknowledged ones can be lost.
+		// A group may receive messages whose sends failed, but only acknowledged messages can be lost.
 		applied = (applied || count("dead") > 0) && !all(func(g GroupLedger) bool { return g.Expected == 0 })
 		if applied && count("unchecked") > 0 {
 			return NotKnown
@@ -388,7 +389,8 @@ func (r *Run) Coverage(group, metric string) Coverage {
 	return Checked
 }
 
-// CannotTellEarly reports whether delayed messages may have come early, and the run does not know when they were due.
+// CannotTellEarly reports whether the run cannot detect early deliveries, because it does not know when delayed
+// messages were due.
 func (r *Run) CannotTellEarly() bool {
 	return r.Profile.Unknown.DelayLevels ||
 		r.Profile.Unknown.Clock && r.hasOperation(func(o Operation) bool { return o.Name == OpDelivery && o.Count > o.Latency.Count })
@@ -415,14 +417,14 @@ func (r *Run) uncheckedCounts() []string {
 		func(name string) bool { return r.Coverage("", name) == Checked })
 }
 
-// Outcome classifies a send that was not acknowledged. Reports call the three together
-// "errors"; "failed" and "unknown" always mean the counts of the ledger.
+// Outcome classifies a send that was not acknowledged. Reports call the three outcomes together "errors"; "failed" and
+// "unknown" always mean the counts of the ledger.
 type Outcome string
 
 // The outcomes. The first two are Jepsen's :fail and :info.
 const (
 	OutcomeFailed  Outcome = "failed"  // got an error response, or could not be sent
-	OutcomeUnknown Outcome = "unknown" // no response: it may have been stored
+	OutcomeUnknown Outcome = "unknown" // no response: the message may have been stored
 	OutcomeDropped Outcome = "dropped" // never given to the driver, and so not in the ledger
 )
 

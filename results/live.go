@@ -10,15 +10,15 @@ import (
 )
 
 // LiveEvent is something that happened during a run, as it was seen at the time. Run.Events and Run.Faults have the
-// final figures.
+// final values.
 type LiveEvent struct {
-	AtMillis int64   `json:"at"`               // since Run.Started; it may be before the interval in which it was noticed
+	AtMillis int64   `json:"at"`               // since Run.Started; may precede the interval in which the event was noticed
 	Kind     string  `json:"kind"`             // one of the Live constants
-	Action   string  `json:"action"`           // of the fault or event that it belongs to: kill, rewind, …; or empty
+	Action   string  `json:"action"`           // of the related fault or event: kill, rewind, …; or empty
 	Subject  string  `json:"subject"`          // a node or a consumer group; for an outage, Producers or Consumers
 	Outage   int64   `json:"outage,omitempty"` // of LiveServed: for how many milliseconds the clients were not served
 	Detail   *Outage `json:"detail,omitempty"` // of LiveOutage and LiveServed
-	// Message says all of this in one line. Show it with locale.Language.Message.
+	// Message describes the whole event in one line. Show it with locale.Language.Message.
 	Message i18n.Message `json:"message"`
 }
 
@@ -28,7 +28,7 @@ const (
 	LiveUndone  = "undone"  // the fault is over, and the node is back
 	LiveElected = "elected" // a node is the new master or controller leader
 	LiveOutage  = "outage"  // clients are not served; a short outage has only LiveServed
-	LiveServed  = "served"  // they are served again
+	LiveServed  = "served"  // clients are served again
 	LiveRoute   = "route"   // a broker has left or joined the route
 	LiveFinding = "finding" // a change of a route or a group has shown a cause of slowness
 	LiveAction  = "action"  // another event of the workload, such as a rewind
@@ -46,12 +46,12 @@ type NodeState struct {
 	Name  string `json:"name"`
 	Type  string `json:"type"`            // as Node.Role: broker, namesrv, controller or proxy
 	Role  string `json:"role,omitempty"`  // master, slave, controller leader or controller follower; empty: none or unknown
-	Up    *bool  `json:"up,omitempty"`    // its process runs or, if it is external, it is registered; nil: unknown
-	Fault string `json:"fault,omitempty"` // action of the latest fault that is in effect on it; a frozen node is up
+	Up    *bool  `json:"up,omitempty"`    // the process runs or, for an external node, is registered; nil: unknown
+	Fault string `json:"fault,omitempty"` // action of the latest fault in effect on the node; a frozen node is up
 }
 
-// LedgerCounts returns the counts of the ledger so far, without those that the run does not measure: sent, acked,
-// failed, unknown, received, outstanding (acknowledged and not yet received), and the Anomalies.
+// LedgerCounts returns the counts of the ledger so far, without the counts that the run does not measure: sent,
+// acked, failed, unknown, received, outstanding (acknowledged and not yet received), and the Anomalies.
 func (s *Snapshot) LedgerCounts() map[string]int64 {
 	l, all := &s.Ledger, s.Anomalies()
 	if !l.ConsumesOnly {
@@ -64,7 +64,7 @@ func (s *Snapshot) LedgerCounts() map[string]int64 {
 }
 
 // IsRunning reports whether a process is still writing the run in files. A run that is not running and not finished
-// was killed. Call it before reading the run, which may finish in between.
+// was killed. Call IsRunning before reading the run, because the run may finish between the two calls.
 //
 // A Writer holds an exclusive lock on the timeline, which the kernel releases when its process dies.
 func IsRunning(files fs.FS) bool {
@@ -78,7 +78,7 @@ func IsRunning(files fs.FS) bool {
 	return flock(f, unix.LOCK_SH|unix.LOCK_NB)
 }
 
-// flock applies a lock operation, and reports whether another holder prevented it. Other errors are ignored: on a
-// file system without locks, a run merely looks as if it had been killed. A lock must be released explicitly,
-// because a child process shares it between fork and exec.
+// flock applies a lock operation, and reports whether another holder prevented the operation. Other errors are
+// ignored: on a file system without locks, a run merely looks as if it had been killed. A lock must be released
+// explicitly, because a child process shares the lock between fork and exec.
 func flock(f *os.File, how int) (held bool) { return unix.Flock(int(f.Fd()), how) == unix.EWOULDBLOCK }

@@ -57,13 +57,13 @@ func withCodes(texts []string, coded []i18n.Message) (all []i18n.Message) {
 // AddReasons appends the messages that are not zero to the reasons.
 func (v *Verdict) AddReasons(all ...i18n.Message) { storeAll(&v.Reasons, &v.ReasonCodes, all) }
 
-// Messages returns the reasons, with their codes where they have one.
+// Messages returns the reasons, each with its code if the reason has a code.
 func (v Verdict) Messages() []i18n.Message { return withCodes(v.Reasons, v.ReasonCodes) }
 
 // AddNotes appends the messages that are not zero to the notes.
 func (f *Fault) AddNotes(all ...i18n.Message) { storeAll(&f.Notes, &f.NoteCodes, all) }
 
-// Messages returns the notes, with their codes where they have one.
+// Messages returns the notes, each with its code if the note has a code.
 func (f *Fault) Messages() []i18n.Message { return withCodes(f.Notes, f.NoteCodes) }
 
 // WithActual returns the threshold with a measured value.
@@ -72,17 +72,17 @@ func (t Threshold) WithActual(m i18n.Message) Threshold {
 	return t
 }
 
-// Message returns Actual, with its code if it has one.
+// Message returns Actual, together with ActualCode if that field is set.
 func (t Threshold) Message() i18n.Message { return withCode(t.Actual, t.ActualCode) }
 
 // SetResult sets Result and its code.
 func (e *Event) SetResult(m i18n.Message) { e.Result, e.ResultCode = store(m) }
 
-// Message returns Result, with its code if it has one.
+// Message returns Result, together with ResultCode if that field is set.
 func (e *Event) Message() i18n.Message { return withCode(e.Result, e.ResultCode) }
 
 // SetReason sets Reason and its code.
 func (s *CapacityStep) SetReason(m i18n.Message) { s.Reason, s.ReasonCode = store(m) }
 
-// Message returns Reason, with its code if it has one.
+// Message returns Reason, together with ReasonCode if that field is set.
 func (s *CapacityStep) Message() i18n.Message { return withCode(s.Reason, s.ReasonCode) }

@@ -18,7 +18,7 @@ const (
 	Higher  Direction = 1
 )
 
-// Metric is one measured value of a run. Thresholds, comparisons, gates and exports use the same name for it,
+// Metric is one measured value of a run. Thresholds, comparisons, gates and exports use the same name for a metric,
 // such as "rush.send.p99" or "lost".
 type Metric struct {
 	Name   string
@@ -32,11 +32,10 @@ type Metric struct {
 	Broker           string // empty: all together
 }
 
-// Metrics returns the metrics of the phases except warm-ups, followed by those of the whole run.
+// Metrics returns the metrics of the phases except warm-ups, followed by the metrics of the whole run.
 //
-// It omits metrics without enough samples, and ledger counts that were not checked (see Coverage).
-// A latency that falls among failed messages is +Inf, and so is the
-// gap of a fault that had not ended.
+// It omits metrics without enough samples, and ledger counts that were not checked (see Coverage). A latency that
+// falls among failed messages is +Inf, and so is the gap of a fault that had not ended.
 func (r *Record) Metrics() []Metric {
 	var all []Metric
 	for i := range r.Run.Phases {
@@ -72,7 +71,7 @@ func (r *Record) phaseMetrics(p *Phase) (all []Metric) {
 	return all
 }
 
-// metrics reads all rows of a scope. prefix precedes their names, except for those of an operation.
+// metrics reads all rows of a scope. prefix is prepended to the names, except in the scope OfOperation.
 func (s source) metrics(scope Scope, prefix string, percentiles ...string) (all []Metric) {
 	for _, d := range MetricTable {
 		if d.Scope != scope {
@@ -112,8 +111,8 @@ func (m Metric) Def() MetricDef {
 	return LookupMetric(name)
 }
 
-// KeptUp reports whether a run lacks the named catch-up time because it had no backlog, so that a comparison
-// should count it as 0. That is false if nothing was received.
+// KeptUp reports whether a run lacks the named catch-up time because there was no backlog. A comparison should then
+// count the time as 0. KeptUp returns false if the run received nothing.
 func (r *Run) KeptUp(name string) bool {
 	phase, ok := strings.CutSuffix(name, ".catchUp")
 	return ok && r.HasConsumers() && r.Ledger.Received > 0 && slices.ContainsFunc(r.Phases,
@@ -129,8 +128,8 @@ func (o *Operation) Metric(p *Phase, suffix string, v float64, unit string, bett
 	return Metric{p.Name + "." + name, p.Name, v, unit, better, o.Group, o.Name, suffix, o.Broker}
 }
 
-// Value returns a percentile, "mean" or "max" in µs. It is +Inf if that falls among failed messages. ok is false
-// if there are too few samples.
+// Value returns a percentile, "mean" or "max" in µs. The value is +Inf if the statistic falls among failed messages.
+// ok is false if there are too few samples.
 func (l *Latency) Value(name string) (v float64, ok bool) {
 	switch us := l.At(name); {
 	case us != nil:
@@ -145,9 +144,9 @@ func (l *Latency) Value(name string) (v float64, ok bool) {
 	return 0, false
 }
 
-// PerSecond returns n divided by the length of a window, or 0 for an empty window. With n the
-// number of operations that completed successfully in the window, this is the throughput:
-// the only definition of it in thresholds, reports, comparisons, capacity plans and exports.
+// PerSecond returns n divided by the length of a window, or 0 for an empty window. If n is the number of operations
+// that completed successfully in the window, the result is the throughput. Thresholds, reports, comparisons,
+// capacity plans and exports all use this definition of throughput.
 func PerSecond(n int64, window time.Duration) float64 {
 	if window <= 0 {
 		return 0
@@ -169,8 +168,8 @@ func (p *Phase) SetRates() {
 // size of the phase, and is 0 if the run did not count sends.
 func (o *Operation) SendRate() float64 { return o.Rate * float64(o.Sends) / float64(max(1, o.Count)) }
 
-// ByteRate returns the throughput in bytes of uncompressed bodies per second. ok is false if those were not counted,
-// as for replies.
+// ByteRate returns the throughput in bytes of uncompressed bodies per second. ok is false if the bytes were not
+// counted, as for replies.
 func (o *Operation) ByteRate() (v float64, ok bool) {
 	counted := o.CompletedBytes > 0 || o.Rate == 0 && (o.Name == OpSend && !o.IsOneWay() || o.Name == OpReceive)
 	return o.Rate * float64(o.CompletedBytes) / float64(max(1, o.Completed)), counted
@@ -191,8 +190,8 @@ func (r *Run) MissingShare(op, phase, group string) (share float64, ok bool) {
 	return float64(missing) / float64(max(1, expected)), expected > 0
 }
 
-// Missing returns how many deliveries a group lacks and how many it expected; "" stands for all groups. Groups
-// are counted separately, so that one whose total is unknown cannot make up for what another lacks.
+// Missing returns how many deliveries a group lacks and how many it expected; "" stands for all groups. Groups are
+// counted separately, so that the deliveries to a group with an unknown total cannot hide what another group lacks.
 func (p *Phase) Missing(op, group string) (missing, expected int64) {
 	each := group == "" && slices.ContainsFunc(p.Operations, func(o Operation) bool { return o.Name == op && o.Group != "" })
 	for _, o := range p.Operations {
@@ -220,7 +219,7 @@ func (r *Record) measuredPoints(yield func(*Point) bool) {
 // false if it is unknown.
 func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 	seconds, last := 0.0, int64(0) // last: the end of the last point that has the node
-	var acked int64                // over the same intervals as the CPU time, so it includes late responses to the warm-up
+	var acked int64                // over the same intervals as the CPU time, so late responses to warm-up sends are included
 	for p := range r.measuredPoints {
 		acked += p.Ops[OpSend].Count
 		use, seen := p.Nodes[node]
@@ -228,7 +227,7 @@ func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 			continue
 		}
 		span := p.SpanMillis
-		if last > 0 && p.EndMillis > last { // after a gap in its samples, the value covers the whole gap
+		if last > 0 && p.EndMillis > last { // after a gap in the node's samples, the value covers the whole gap
 			span = max(span, p.EndMillis-last)
 		}
 		seconds, last = seconds+max(0, use.CPU)*float64(span)/1000, p.EndMillis

@@ -6,7 +6,7 @@ import (
 )
 
 // MetricTable defines every metric, in the order in which reports list them. Thresholds, comparisons, gates and
-// exports all take their metrics from it. It must not be modified.
+// exports all take their metrics from this table. The table must not be modified.
 var MetricTable = []MetricDef{
 	{anyStatistic, "us", Lower, "%s", Gated, ofLatency(func(o *Operation) *Latency { return &o.Latency })},
 	{ServiceTimePrefix + anyStatistic, "us", Lower, "%s (service time)", AtEnd,
@@ -90,7 +90,7 @@ type MetricDef struct {
 	accessor
 }
 
-// Scope says what a metric describes, and so which parts its full name has.
+// Scope says what a metric describes, and therefore which parts its full name has.
 type Scope int
 
 // The scopes.
@@ -107,12 +107,12 @@ type Trait int
 
 // The traits.
 const (
-	Gated          Trait = 1 << iota // a baseline keeps it by default
-	OnRequest                        // a comparison has it only if it is asked for
-	ByGroup                          // the ledger also counts it for each consumer group, so it needs consumers
-	NeedsConsumers                   // a workload without consumers cannot have it
-	AtEnd                            // it is known only when the run has ended: not per window, and not for abortOnFail
-	Volume                           // it follows from the offered rate
+	Gated          Trait = 1 << iota // a baseline keeps the metric by default
+	OnRequest                        // a comparison includes the metric only on request
+	ByGroup                          // also counted for each consumer group, so the metric needs consumers
+	NeedsConsumers                   // a workload without consumers cannot have the metric
+	AtEnd                            // known only when the run has ended: not per window, and not for abortOnFail
+	Volume                           // the value follows from the offered rate
 )
 
 // anyStatistic stands for any percentile, "max" or "mean" in the name of a latency.
@@ -127,7 +127,8 @@ func (d MetricDef) Has(traits Trait) bool { return d.Traits&traits != 0 }
 // IsLatency reports whether the row stands for all statistics of a latency.
 func (d MetricDef) IsLatency() bool { return strings.HasSuffix(d.name, anyStatistic) }
 
-// Names returns the name of the row. A latency has several: the usual percentiles, the given ones, max and mean.
+// Names returns the metric names of the row. A latency row has several names: the default percentiles, the given
+// percentiles, max and mean.
 func (d MetricDef) Names(percentiles ...string) []string {
 	if !d.IsLatency() {
 		return []string{d.name}

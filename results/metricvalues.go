@@ -33,13 +33,13 @@ func (s source) read(scope Scope) (v float64, ok bool) {
 }
 
 // OperationMetric returns a metric of the scope OfOperation, for an operation that was summed over some time: several
-// phases, or the window of a threshold. ok is false if it was not measured.
+// phases, or the window of a threshold. ok is false if the metric was not measured.
 func OperationMetric(name string, o *Operation, span time.Duration) (v float64, ok bool) {
 	return source{op: o, span: span, name: name}.read(OfOperation)
 }
 
-// Metric returns a metric of the scope OfPhase, for a phase that began with a backlog. ok is false if that was too
-// short to measure it.
+// Metric returns a metric of the scope OfPhase, for a phase that began with a backlog. ok is false if the metric is
+// unknown, such as the catch-up time of a phase that ended before the consumers had caught up.
 func (p *Phase) Metric(name string) (v float64, ok bool) {
 	return source{phase: p, name: name}.read(OfPhase)
 }
@@ -81,7 +81,8 @@ func (t OutageTotals) count() float64   { return float64(t.Count) }
 func (t OutageTotals) longest() float64 { return t.micros(t.MaxMillis) }
 func (t OutageTotals) total() float64   { return t.micros(t.TotalMillis) }
 
-// micros returns +Inf if an outage did not end, so that it meets no limit.
+// micros converts millis to microseconds. It returns +Inf if an outage did not end, so that the value fails every
+// limit.
 func (t OutageTotals) micros(millis int64) float64 {
 	if t.Open {
 		return math.Inf(1)
@@ -115,8 +116,8 @@ func slaveCatchUp(b Replication) (float64, bool) {
 	return float64(b.CaughtUp.Millis) * 1000, b.CaughtUp.Millis > 0
 }
 
-// hasRates reports whether the operation has rates. A phase has none for an idle operation, but a threshold must see 0.
-// One-way sends have none, because rates count acknowledgements.
+// hasRates reports whether the operation has rates. An idle operation has no rates in a phase, but has the rate 0 in
+// the window of a threshold. One-way sends have only an offered rate, because the other rates count acknowledgements.
 func (s source) hasRates() bool {
 	if s.op.IsOneWay() && s.name != "offeredRate" {
 		return false

@@ -8,7 +8,8 @@ import (
 // MaxListedNames bounds the topics, groups or generators that a message names.
 const MaxListedNames = 20
 
-// ListNames joins the first names, and counts the others.
+// ListNames joins names with commas. If there are more than MaxListedNames, it replaces the names
+// in the middle by their number.
 func ListNames(names []string) string {
 	if len(names) <= MaxListedNames {
 		return strings.Join(names, ", ")

@@ -9,21 +9,22 @@ import (
 // MaxOutages bounds Run.Outages; the longest are kept.
 const MaxOutages = 1000
 
-// Outage is a time in which a broker served none of the workload's producers, or none of its consumers. It is derived
-// from their observations, whatever caused it.
+// Outage is a time in which a broker served none of the workload's producers, or none of its consumers. Outages are derived
+// from what the clients observed, regardless of the cause.
 type Outage struct {
 	Clients  string `json:"clients"` // producers or consumers
-	Broker   string `json:"broker"`  // unattributed if the driver does not name it
+	Broker   string `json:"broker"`  // "unattributed" if the driver does not report the broker
 	AtMillis int64  `json:"atMillis"`
 	Millis   int64  `json:"millis"`
-	// ResolutionMillis is the time by which start and end are each uncertain, because no client tried the broker in it.
+	// ResolutionMillis is the uncertainty of the start and of the end, which is the time in which no client tried the
+	// broker.
 	ResolutionMillis int64 `json:"resolutionMillis"`
-	Open             bool  `json:"open,omitempty"`  // its end was not observed, so Millis is a lower bound
+	Open             bool  `json:"open,omitempty"`  // the end was not observed, so Millis is a lower bound
 	Fault            *int  `json:"fault,omitempty"` // the index in Run.Faults of the fault that was in effect
 	// Unrecovered is set if the broker never served these clients again. Other open outages ended during a pause of the load.
 	Unrecovered bool `json:"unrecovered,omitempty"`
-	// Missing counts the messages that were acknowledged by its end, and in no queue after the run. It is nil for
-	// consumers, and if the topics were not read back.
+	// Missing counts the messages that were acknowledged before the outage ended, but were in no queue after the run.
+	// Missing is nil for consumers, and if the topics were not read back.
 	Missing *int64 `json:"missing,omitempty"`
 }
 
@@ -32,11 +33,11 @@ type OutageTotals struct {
 	Count       int64 `json:"count"`
 	MaxMillis   int64 `json:"maxMillis"`
 	TotalMillis int64 `json:"totalMillis"`    // over all brokers
-	Open        bool  `json:"open,omitempty"` // the end of one was not observed
-	LimitMillis int64 `json:"limitMillis"`    // at the final rate, a shorter stall of a broker was not an outage
+	Open        bool  `json:"open,omitempty"` // the end of at least one outage was not observed
+	LimitMillis int64 `json:"limitMillis"`    // the shortest stall that counted as an outage, at the final rate
 }
 
-// Plus returns the totals of both.
+// Plus returns the combined totals of t and o.
 func (t OutageTotals) Plus(o OutageTotals) OutageTotals {
 	return OutageTotals{
 		t.Count + o.Count, max(t.MaxMillis, o.MaxMillis), t.TotalMillis + o.TotalMillis, t.Open || o.Open, max(t.LimitMillis, o.LimitMillis),
@@ -64,7 +65,7 @@ func (o Outage) BrokerName() i18n.Message {
 
 // BeginEvent announces an outage that still lasts.
 func (o Outage) BeginEvent() LiveEvent {
-	o.Millis = 0 // it would only say when the outage was noticed
+	o.Millis = 0 // the length so far would only say when the outage was noticed
 	return LiveEvent{AtMillis: o.AtMillis, Kind: LiveOutage, Subject: o.Clients, Detail: &o,
 		Message: i18n.Coded("outage.begun", "%s are not being served by %s", i18n.Term(o.Clients), o.BrokerName())}
 }

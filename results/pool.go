@@ -7,8 +7,8 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// PhaseSamples returns the histogram of every latency in the summary, by Timing.Tag. They are from the log of whole
-// phases if there is one.
+// PhaseSamples returns the histogram of every latency in the summary, by Timing.Tag. The histograms come from
+// LogPhases if that log exists.
 func (r *Record) PhaseSamples() Histograms {
 	if r.pooled != nil {
 		return r.pooled
@@ -19,7 +19,7 @@ func (r *Record) PhaseSamples() Histograms {
 		return nil
 	})
 	r.AddLogError(LogPhases, err)
-	parts := map[string]Histograms{} // log → phase → sum, of runs without that log
+	parts := map[string]Histograms{} // log → phase → sum, for runs without LogPhases
 	all := Histograms{}
 	for _, p := range r.Run.Phases {
 		for o, m := range p.TimedOperations {
@@ -27,7 +27,8 @@ func (r *Record) PhaseSamples() Histograms {
 				continue
 			}
 			h := whole[m.Tag]
-			if (h == nil || r.Recovered && h.TotalCount() != m.Of(o).Count) && o.Group == "" { // as the summary was made
+			// Fall back to the interval log, from which the summary was computed.
+			if (h == nil || r.Recovered && h.TotalCount() != m.Of(o).Count) && o.Group == "" {
 				if parts[m.Log] == nil {
 					parts[m.Log] = r.byPhase(m.Log)
 				}
@@ -44,9 +45,9 @@ func (r *Record) PhaseSamples() Histograms {
 // ErrNoPool reports runs that are not repetitions of the same run.
 var ErrNoPool = i18n.Errorf("these runs cannot be pooled")
 
-// Pool combines several runs of the same workload and target into one record without a directory. Counts are
-// added, and percentiles are taken over all samples. It returns ErrNoPool if the runs differ, or if one lacks
-// its histograms.
+// Pool combines several runs of the same workload and target into one record without a directory. Counts are added,
+// and percentiles are taken over all samples. It returns ErrNoPool if the runs differ, or if a run lacks its
+// histograms.
 func Pool(recs []*Record) (*Record, error) {
 	if len(recs) == 0 {
 		return nil, i18n.Errorf("%w: there are none", ErrNoPool)
@@ -55,9 +56,9 @@ func Pool(recs []*Record) (*Record, error) {
 	out := &Record{Run: first, pooled: Histograms{}}
 	out.Run.ID = fmt.Sprintf("%d runs of %s on %s", len(recs), first.Workload.Name, first.Profile.Name)
 	out.Run.Phases, out.Run.Nodes, out.Run.Faults, out.Run.Ledger = nil, nil, nil, Ledger{}
-	out.Run.Replication = nil // its percentiles cannot be combined
+	out.Run.Replication = nil // percentiles of replication lag cannot be combined
 	out.Run.Outages, out.Run.OutageTotals = nil, map[string]OutageTotals{}
-	out.Run.Diagnosis = Diagnosis{} // that of the first run does not describe the others
+	out.Run.Diagnosis = Diagnosis{} // the first run's diagnosis does not describe the other runs
 	lateness := NewHistogram()
 	for i, r := range recs {
 		if why := poolDiff(&first, &r.Run); !why.IsZero() {
@@ -101,18 +102,19 @@ func poolDiff(a, b *Run) i18n.Message {
 	return i18n.None
 }
 
-// pool adds a run. The lengths of phases are added too, so that rates are those of a single run.
+// pool adds a run. The lengths of phases are added too, so that the pooled rates are comparable to the rates of a
+// single run.
 func (r *Record) pool(other *Record) error {
 	samples := other.PhaseSamples()
 	for _, p := range other.Run.Phases {
 		for o, m := range p.TimedOperations {
 			if h := samples[m.Tag]; h != nil {
 				r.pooled.Add(m.Tag, h)
-			} else if m.Of(o).Count > 0 { // the other runs' percentiles would pass for those of all
+			} else if m.Of(o).Count > 0 { // the other runs' percentiles would be mistaken for the percentiles of all runs
 				return i18n.Errorf("%w: the histograms of %s are missing or damaged, in phase %s", ErrNoPool, other.Source(), p.Name)
 			}
 		}
-		sum := r.Run.sumOf(p) // without a catch-up time, because those cannot be combined
+		sum := r.Run.sumOf(p) // has no catch-up time, because catch-up times cannot be combined
 		sum.EndMillis += p.EndMillis - p.StartMillis
 		sum.addCounts(p)
 	}
@@ -138,7 +140,8 @@ func (r *Record) pool(other *Record) error {
 	return nil
 }
 
-// sumOf returns the phase that sums up those with the name of p. It begins as an empty one.
+// sumOf returns the phase that accumulates all phases with the name of p. The first call for a name adds an empty
+// phase.
 func (r *Run) sumOf(p Phase) *Phase {
 	if i := slices.IndexFunc(r.Phases, func(q Phase) bool { return q.Name == p.Name }); i >= 0 {
 		return &r.Phases[i]

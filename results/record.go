@@ -25,23 +25,23 @@ type Record struct {
 	// Problems are sentences on what could not be read, such as a torn last line or a
 	// missing log.
 	Problems []i18n.Message
-	// Recovered says that the generator died before it wrote the summary. The phases of
-	// Run are then calculated from the timeline and the logs, and the ledger is the one
-	// last saved in its file.
+	// Recovered says that the generator died before it wrote the summary. The phases of Run are then
+	// calculated from the timeline and the logs, and the ledger is read from the last saved ledger file.
 	Recovered bool
-	// LedgerAsOf is the time at which the ledger of a Recovered run was last saved, zero
-	// if there is none. What happened to messages later is unknown.
+	// LedgerAsOf is the time at which the ledger of a Recovered run was last saved, or zero if no ledger was
+	// saved. What happened to messages later is unknown.
 	LedgerAsOf time.Time
 	// Archive is the file that the run was read from, in which case Dir is temporary. It is empty otherwise.
 	Archive string
-	// Percentiles are those that AddPercentiles was asked for, in order.
+	// Percentiles lists the percentiles that were requested with AddPercentiles, in ascending order.
 	Percentiles []string
 
 	pooled Histograms // set by Pool, whose record has no logs
 	files  fs.FS      // set by OpenFS
 }
 
-// Files returns the files of the run. Readers use it instead of Dir, so that OpenFS can confine them.
+// Files returns the files of the run. Readers use Files instead of Dir, so that a record from OpenFS reads
+// nothing outside its file system.
 func (r *Record) Files() fs.FS {
 	if r.files == nil {
 		return dirFiles(r.Dir)
@@ -61,13 +61,13 @@ func (d dirFiles) Open(name string) (fs.File, error) { return os.Open(filepath.J
 // Source returns the archive or directory that the run was read from.
 func (r *Record) Source() string { return cmp.Or(r.Archive, r.Dir) }
 
-// maxRunFile bounds run.json, which holds a hundred violations and a hundred
-// phases at most, and the text of a workload.
+// maxRunFile bounds the size of run.json, which holds at most a hundred violations of each kind, a hundred
+// phases, and the text of a workload.
 const maxRunFile = 64 << 20
 
-// Open reads the run in dir, which may also be the path of its run.json. A missing or torn
-// timeline or log is not an error, but one of the record's Problems. A run that never ended
-// is incomplete; if its summary is missing, it is recovered from the timeline and the logs.
+// Open reads the run in dir, which may also be the path of its run.json. A missing or torn timeline or log
+// is not an error, but one of the record's Problems. A run that never ended is incomplete; a missing summary
+// is recovered from the timeline and the logs.
 func Open(dir string) (*Record, error) {
 	if filepath.Base(dir) == RunFile {
 		dir = filepath.Dir(dir)
@@ -75,7 +75,8 @@ func Open(dir string) (*Record, error) {
 	return (&Record{Dir: dir}).read()
 }
 
-// OpenFS is Open for the run in files, and reads nothing else. dir is only its name.
+// OpenFS is like Open for the run in files, and reads nothing outside files. dir is used only as the run's
+// name.
 func OpenFS(files fs.FS, dir string) (*Record, error) {
 	return (&Record{Dir: dir, files: files}).read()
 }
@@ -96,7 +97,7 @@ func (r *Record) read() (_ *Record, err error) {
 // Save replaces the record's run.json atomically, like Writer.Save.
 func (r *Record) Save() error { return saveRun(r.Dir, &r.Run) }
 
-// ReadRun reads only the run.json of the run in files. dir is its name in errors.
+// ReadRun reads only the run.json of the run in files. Error messages use dir as the name of the directory.
 func ReadRun(files fs.FS, dir string) (Run, error) {
 	var run Run
 	path := filepath.Join(dir, RunFile)
@@ -120,7 +121,7 @@ func (r *Record) AddProblem(code, format string, args ...any) {
 	}
 }
 
-// AddLogError adds an error of Intervals to Problems, unless it is nil.
+// AddLogError adds an error from Intervals to Problems. It does nothing if err is nil.
 func (r *Record) AddLogError(name string, err error) {
 	if err != nil {
 		r.AddProblem("log.incomplete", "The log %s.hlog is incomplete: %v.", name, err)
@@ -172,8 +173,8 @@ func (r *Record) Histogram(name string, keep func(phase string) bool) *hdrhistog
 	return sum
 }
 
-// Samples returns the latencies of a log, of one group or of all ("") together. They are
-// from the log of whole phases if there is one, and otherwise as Histogram has them.
+// Samples returns the latencies of a log, of one group or of all ("") together. The samples come from
+// LogPhases if that log has them, and otherwise from Histogram.
 func (r *Record) Samples(log, group string, keep func(phase string) bool) *hdrhistogram.Histogram {
 	var d Decoder
 	sum, tags, written := Counts{}, map[string]bool{}, false

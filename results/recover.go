@@ -11,7 +11,8 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// unknownErrorKind is the kind of the errors in a recovered run: the timeline only counts them.
+// unknownErrorKind is the kind of the errors in a recovered run: the timeline records only the number of
+// errors.
 const unknownErrorKind = "failed (kind not known)"
 
 // recoverPhases rebuilds the summary of a run whose generator died, from the timeline and the logs. Phases that
@@ -51,8 +52,8 @@ func (r *Record) setPhases(sums []Phase) {
 // errStop ends a walk over a log.
 var errStop = i18n.Errorf("stop")
 
-// alignStart takes the start of the load from the logs; the early run.json only has the time at which it was
-// created.
+// alignStart takes the start of the load from the logs, because the initial run.json has only the time at which
+// the record was created.
 func (r *Record) alignStart() {
 	for _, name := range r.Logs() {
 		err := r.Intervals(name, func(i Interval) error {
@@ -65,7 +66,7 @@ func (r *Record) alignStart() {
 	}
 }
 
-// sumByPhase adds points to the sums of their phases, which are in the order in which they appear.
+// sumByPhase adds points to the sums of their phases. The phases are listed in the order of their first points.
 func sumByPhase(phases []Phase, points []Point) []Phase {
 	for _, pt := range points {
 		if n := len(phases); n == 0 || phases[n-1].Name != pt.Phase {
@@ -108,8 +109,7 @@ func compareOperations(a, b Operation) int {
 		strings.Compare(a.Name, b.Name), strings.Compare(a.Group, b.Group), strings.Compare(a.Broker, b.Broker))
 }
 
-// fillLatencies sets, for each phase with samples in the logs, the latencies of
-// its operations, unless the summary has them.
+// fillLatencies computes from the logs the latencies that the summary lacks.
 func (r *Record) fillLatencies() {
 	sums := map[string]Histograms{} // by log
 	for _, p := range r.Run.Phases {
@@ -143,7 +143,8 @@ func (r *Record) recoverNodes() {
 	}
 }
 
-// recoverRejections rebuilds the rejections from the timeline, which has only their code and kind.
+// recoverRejections rebuilds the rejections from the timeline, which has only the code, the kind and the count
+// of rejections.
 func (r *Record) recoverRejections() {
 	if len(r.Run.Rejections) > 0 {
 		return

@@ -7,8 +7,8 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// Result is the verdict on a run in one word: that of its measurement and its thresholds together. Each has its own
-// exit code, and is the same word in every format and language.
+// Result is the verdict on a run in one word, which covers both the validity of the measurement and the thresholds.
+// Each Result has its own exit code, and is the same word in every format and language.
 type Result string
 
 // The results.
@@ -46,12 +46,12 @@ func (r *Run) MissedThresholds() []Threshold {
 	})
 }
 
-// ViolationCounts names the counts of the ledger that are 0 if the target makes no error.
+// ViolationCounts names the counts of the ledger that are 0 if the target works correctly.
 var ViolationCounts = append([]string{KindLost, KindCorrupt, KindOutOfOrder, KindDuplicated, KindNotReplayed, KindEarly, KindVisible, KindGap},
 	ConsistencyChecks...)
 
-// Violations names the ledger's counts of violations that are not zero, as Ledger.Value does. Only a threshold turns
-// one into a FAIL, so whatever shows a PASS must show these beside it.
+// Violations returns the names, as for Ledger.Value, of the ledger's violation counts that are not zero. A violation
+// causes a FAIL only through a threshold, so any output that shows a PASS must also show these counts.
 func (r *Run) Violations() []string {
 	return slices.DeleteFunc(slices.Clone(ViolationCounts), func(name string) bool {
 		n, _ := r.Ledger.Value("", name)
@@ -60,7 +60,7 @@ func (r *Run) Violations() []string {
 }
 
 // ExplainSendErrors returns a sentence with the most frequent reason for which sends failed, and the broker's remark
-// if there was one. It returns no sentence if no send failed, or if the reasons were not recorded.
+// if the broker sent a remark. It returns no sentence if no send failed, or if the reasons were not recorded.
 func (r *Run) ExplainSendErrors() []i18n.Message {
 	counts, total := map[string]int64{}, int64(0)
 	for _, o := range r.Operations {

@@ -8,9 +8,9 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// Schema names the format of run.json that this package writes. Within a version, fields
-// are only added; in older runs they are zero. To remove a field or change its meaning
-// takes a new version, and Decode must still read every version that was released.
+// Schema names the format of run.json that this package writes. Within a version, fields are only added; the added
+// fields are zero in older runs. Removing a field or changing its meaning requires a new version, and Decode must
+// still read every version that was released.
 const Schema = schemaName + "2"
 
 const (
@@ -38,33 +38,34 @@ type Run struct {
 	Replication []Replication    `json:"replication,omitempty"` // of the brokers that had slaves
 	Generator   Generator        `json:"generator"`             // of a distributed run: all Generators together
 	Generators  []GeneratorShare `json:"generators,omitempty"`  // of a distributed run, by index
-	Image       string           `json:"image,omitempty"`       // of their pods, if they ran on Kubernetes
+	Image       string           `json:"image,omitempty"`       // of the generators' pods, if they ran on Kubernetes
 
 	Outages []Outage `json:"outages,omitempty"` // in the order of their starts
-	// OutageTotals has the keys producers and consumers, each only if its outages were measured.
+	// OutageTotals has the keys producers and consumers. A key is present only if the outages of these clients were
+	// measured.
 	OutageTotals map[string]OutageTotals `json:"outageTotals,omitempty"`
 
 	Diagnosis Diagnosis `json:"diagnosis,omitzero"`
 
 	Events      []Event      `json:"events"`                // what the workload did besides sending, with the results
 	Rejections  []Rejection  `json:"refusals"`              // what brokers rejected, most frequent first
-	Calibration *Calibration `json:"calibration,omitempty"` // limits of the machine, when they were measured
+	Calibration *Calibration `json:"calibration,omitempty"` // limits of the machine, if it was calibrated
 }
 
 // GeneratorCount returns the number of processes that generated the load.
 func (r *Run) GeneratorCount() int { return max(1, len(r.Generators)) }
 
-// Same reports whether both are records of the same run, which may have been copied or archived. It compares
+// Same reports whether r and other are records of the same run, which may have been copied or archived. It compares
 // start times too, because older runs may share an ID.
 func (r *Run) Same(other *Run) bool { return r.ID == other.ID && r.Started.Equal(other.Started) }
 
 // Tool identifies the binary that made the run.
 type Tool struct {
 	Version  string `json:"version"`
-	Commit   string `json:"commit"`   // empty if it was built without version control
-	Modified bool   `json:"modified"` // its sources differed from those of the commit
+	Commit   string `json:"commit"`   // empty if the binary was built without version control
+	Modified bool   `json:"modified"` // the binary's sources differed from the commit
 	Go       string `json:"go"`
-	// SHA256 is the hash of the binary, if Commit does not say what it was built from.
+	// SHA256 is the hash of the binary. It is set only if Commit does not identify the binary's sources.
 	SHA256 string `json:"sha256,omitempty"`
 }
 
@@ -82,9 +83,9 @@ type Workload struct {
 	Text        string   `json:"text"`
 	Drill       bool     `json:"drill,omitempty"` // the workload expects outages
 
-	// TargetKeys are the paths in Set that changed the profile. Those that begin with "broker." are not listed.
+	// TargetKeys are the paths in Set that changed the profile. Paths that begin with "broker." are not listed.
 	TargetKeys []string `json:"targetKeys,omitempty"`
-	// LocatorKeys are those of TargetKeys that do not affect what is measured, such as addresses.
+	// LocatorKeys is the subset of TargetKeys that does not affect what is measured, such as addresses.
 	LocatorKeys []string `json:"locatorKeys,omitempty"`
 }
 
@@ -94,9 +95,8 @@ func (w *Workload) SameLoad(other *Workload) bool {
 	return what == ""
 }
 
-// Diff names the differences between two workloads, with both values. It returns "" if
-// they differ in nothing but the seed. Their files are compared if both have a hash of
-// them.
+// Diff names the first difference between two workloads, with both values. It returns "" if the workloads differ only
+// in the seed. Included files are compared only if both workloads have FilesSHA256.
 func (w *Workload) Diff(other *Workload) (what, own, others string) {
 	return w.identity().diff(other.identity())
 }
@@ -105,7 +105,7 @@ func (w *Workload) identity() BaselineWorkload {
 	return BaselineWorkload{Name: w.Name, SHA256: w.SHA256, FilesSHA256: w.FilesSHA256, Seed: w.Seed, LeftOut: w.LeftOut}
 }
 
-// UnknownTiming lists why a run cannot tell when messages are due, or how many are.
+// UnknownTiming lists why a run cannot tell when messages are due, or how many messages are due.
 type UnknownTiming struct {
 	DelayLevels      bool `json:"delayLevels,omitempty"`      // delayed messages have no lateness, and are never early or lost
 	TransactionCheck bool `json:"transactionCheck,omitempty"` // a half message that needs a check is never lost
@@ -124,11 +124,12 @@ type Profile struct {
 	Durability *Durability `json:"durability,omitempty"`
 	// ClientOnly means that the run used existing topics and groups, and sent no admin request; see Run.NeedsAdmin.
 	ClientOnly bool `json:"clientOnly,omitempty"`
-	// Unknown says which of the target's timers the workload depends on, and the run could not read.
+	// Unknown lists the target's timing settings that the workload depends on, but that the run could not read.
 	Unknown UnknownTiming `json:"unknown,omitzero"`
-	// Endpoints are the addresses of the proxies through which the load went; none if it went to the brokers.
+	// Endpoints are the addresses of the proxies through which the load went; empty if the load went directly to the
+	// brokers.
 	Endpoints []string `json:"endpoints,omitempty"`
-	// Ignored lists the settings that a node did not take. A run that finds one ends before its load
+	// Ignored lists the settings that a node did not apply. A run that finds such a setting ends before its load
 	// begins.
 	Ignored []IgnoredSetting `json:"ignored,omitempty"`
 }
@@ -136,11 +137,11 @@ type Profile struct {
 // Durability is the promise behind an acknowledgement.
 type Durability struct {
 	Level    string            `json:"level,omitempty"`    // memory, fsync or replicated; empty if it is not known
-	Settings map[string]string `json:"settings,omitempty"` // of brokers and clients, from which it follows
-	Note     i18n.Message      `json:"note,omitzero"`      // a limit of the promise, or why it is not known
+	Settings map[string]string `json:"settings,omitempty"` // the broker and client settings that determine Level
+	Note     i18n.Message      `json:"note,omitzero"`      // a limit of the promise, or why the promise is unknown
 }
 
-// IgnoredSetting is a setting whose effective value differs from the requested one.
+// IgnoredSetting is a setting whose effective value differs from the requested value.
 type IgnoredSetting struct {
 	Node      string `json:"node,omitempty"`
 	Key       string `json:"key"`
@@ -159,7 +160,7 @@ const (
 	Incomplete Status = "incomplete" // interrupted, or the target died: what was measured is kept
 )
 
-// WorseThan reports whether a run with status s says less than one with status other.
+// WorseThan reports whether status s is worse than other. Valid is best, followed by Invalid and Incomplete.
 func (s Status) WorseThan(other Status) bool {
 	order := []Status{Valid, Invalid, Incomplete}
 	return max(0, slices.Index(order, s)) > max(0, slices.Index(order, other))
@@ -167,7 +168,7 @@ func (s Status) WorseThan(other Status) bool {
 
 // Verdict is the judgement on the measurement itself, not on the target.
 type Verdict struct {
-	// Result also covers the thresholds. Encode derives it for other programs; Go code should use Run.Result.
+	// Result also covers the thresholds. Encode derives Result for other programs; Go code should use Run.Result.
 	Result Result `json:"result,omitempty"`
 
 	Status      Status         `json:"status"`
@@ -175,7 +176,7 @@ type Verdict struct {
 	ReasonCodes []i18n.Message `json:"reasonCodes,omitempty"` // the reasons that have a code
 }
 
-// Cause returns the first reason; the others follow from it.
+// Cause returns the first reason, which is the root cause of the other reasons.
 func (v Verdict) Cause() i18n.Message {
 	if len(v.Reasons) == 0 {
 		return i18n.Coded("run.noReason", "no reason is recorded")
@@ -189,22 +190,24 @@ type Threshold struct {
 	Actual     string        `json:"actual"`               // with its unit; "no samples" when there were none
 	ActualCode *i18n.Message `json:"actualCode,omitempty"` // if Actual is more than a number
 	Passed     bool          `json:"passed"`
-	Open       bool          `json:"open,omitempty"`    // not passed, but perhaps only because something was not consumed or not known when the run ended
-	Default    bool          `json:"default,omitempty"` // a default check, which the workload did not write
-	Aborted    bool          `json:"aborted,omitempty"` // its failure stopped the run; Actual is the value at that time
+	// Open means that the threshold did not pass, but possibly only because messages were unconsumed or data was
+	// unknown when the run ended.
+	Open    bool `json:"open,omitempty"`
+	Default bool `json:"default,omitempty"` // a default check, which the workload did not write
+	Aborted bool `json:"aborted,omitempty"` // the failure stopped the run; Actual is the value at that time
 }
 
-// IsSkipped reports whether t is a default check that the run could not make in full. It neither passes nor fails.
+// IsSkipped reports whether t is a default check that the run could not evaluate completely. Such a check neither
+// passes nor fails.
 func (t Threshold) IsSkipped() bool { return t.Default && t.Open }
 
-// Miss returns the threshold with the value that missed it.
+// Miss returns the threshold's expression together with the measured value that failed.
 func (t Threshold) Miss() i18n.Message {
 	return i18n.Coded("threshold.missed", "%s (it was %s)", t.Expression, t.Message())
 }
 
-// IsLedgerCount reports whether a threshold is about a count of the ledger that stays right
-// if the generator is late, such as lost messages. Counts of how much was sent or
-// received are not.
+// IsLedgerCount reports whether a threshold is about a count of the ledger that stays correct even if the generator is
+// late, such as lost messages. The counts of sent and received messages do not qualify.
 func (t Threshold) IsLedgerCount() bool {
 	subject := strings.FieldsFunc(t.Expression, func(r rune) bool { return strings.ContainsRune(" <>=!", r) })
 	if len(subject) == 0 {
@@ -215,9 +218,9 @@ func (t Threshold) IsLedgerCount() bool {
 	return d.Scope == OfLedger && !d.Has(Volume)
 }
 
-// IsConclusive reports whether the result of a threshold in this run says something about the
-// target. If the run is not valid as a measurement, only final counts do, such as that of
-// lost messages, and the threshold that stopped it.
+// IsConclusive reports whether the result of a threshold in this run says something about the target. If the run is
+// not valid as a measurement, the only conclusive thresholds are those on final ledger counts, such as lost messages,
+// and the threshold that stopped the run.
 func (r *Run) IsConclusive(t Threshold) bool {
 	return t.Aborted || r.Verdict.Status == Valid && !t.IsSkipped() || t.IsLedgerCount() && !t.Open
 }
@@ -228,10 +231,10 @@ type Phase struct {
 	StartMillis int64       `json:"startMillis"`
 	EndMillis   int64       `json:"endMillis"`
 	Warmup      bool        `json:"warmup"` // excluded from verdicts and comparisons
-	Closed      bool        `json:"closed"` // a closed loop: latencies are from the call, and hide the wait before it
+	Closed      bool        `json:"closed"` // a closed loop: latency counts from the call, and excludes any earlier wait
 	Operations  []Operation `json:"operations"`
-	// Brokers has the operations of each broker, over all groups. Planned is what was sent to the broker, and 0
-	// (not known) for deliveries. They have no ServiceTime and ErrorLatency.
+	// Brokers has the operations of each broker, over all groups. Planned is what was sent to the broker, and 0 (not
+	// known) for deliveries. These operations have no ServiceTime and ErrorLatency.
 	Brokers []Operation `json:"brokers,omitempty"`
 	// Backlog counts the deliveries that were acknowledged, due and not received when the phase began.
 	Backlog int64    `json:"backlog,omitempty"`
@@ -251,31 +254,32 @@ func (r *Run) Operations(yield func(*Phase, *Operation) bool) {
 
 // CatchUp describes how consumers drained the backlog that a phase began with.
 type CatchUp struct {
-	Backlog  int64   `json:"backlog"`  // acknowledged, due and not received, at the start of the phase
-	Millis   int64   `json:"millis"`   // until consumers had caught up; -1: not within the phase
-	Received int64   `json:"received"` // first deliveries meanwhile, to the groups that were behind
-	Rate     float64 `json:"rate"`     // of those, per second in which consumers with a backlog had members and were not paused
+	Backlog  int64 `json:"backlog"`  // acknowledged, due and not received, at the start of the phase
+	Millis   int64 `json:"millis"`   // until consumers had caught up; -1: not within the phase
+	Received int64 `json:"received"` // first deliveries meanwhile, to the groups that were behind
+	// Rate is Received per second of the time in which the groups with a backlog had members and were not paused.
+	Rate float64 `json:"rate"`
 }
 
 // Names of operations.
 const (
-	OpSend     = "send"     // a message given to the broker until its acknowledgement
-	OpReceive  = "receive"  // intended send time until the consumer's handler got it (end to end)
+	OpSend     = "send"     // intended send time until the broker's acknowledgement
+	OpReceive  = "receive"  // intended send time until the consumer's handler got the message (end to end)
 	OpReply    = "reply"    // a request's intended send time until its reply came
-	OpDelivery = "delivery" // the time that a delayed message was due until the consumer got it
+	OpDelivery = "delivery" // due time of a delayed message until the consumer got the message
 )
 
-// Operation summarizes one kind of work in a phase. A message belongs to the phase of its intended time,
-// whenever it completes. Only Completed and Rate go by the time of completion.
+// Operation summarizes one kind of work in a phase. A message belongs to the phase of its intended time, regardless of
+// when it completes. Only Completed, CompletedBytes and Rate depend on the time of completion.
 type Operation struct {
 	Name         string           `json:"name"`
 	Group        string           `json:"group"`           // producer or consumer group; empty: all together
 	Planned      int64            `json:"planned"`         // arrivals of the schedule; for receive: messages that were acknowledged or received
-	Count        int64            `json:"count"`           // of Planned, those that succeeded, however late
+	Count        int64            `json:"count"`           // how many of Planned succeeded, however late
 	Errors       map[string]int64 `json:"errors"`          // outcome → count, "FLUSH_DISK_TIMEOUT", "timeout", …
 	Rate         float64          `json:"rate"`            // throughput: Completed per second of the phase
 	OfferedRate  float64          `json:"offeredRate"`     // Planned per second of the phase
-	Completed    int64            `json:"completed"`       // succeeded during the phase, whenever they were due
+	Completed    int64            `json:"completed"`       // succeeded during the phase, regardless of when they were due
 	Bytes        int64            `json:"bytes"`           // payload of Count
 	Sends        int64            `json:"sends,omitempty"` // requests for Count messages, fewer with batches; 0: unknown
 	Latency      Latency          `json:"latency"`         // from the intended time
@@ -285,8 +289,8 @@ type Operation struct {
 
 	Broker         string `json:"broker,omitempty"`         // set in Phase.Brokers only
 	CompletedBytes int64  `json:"completedBytes,omitempty"` // of the bodies of Completed; see ByteRate
-	OneWay         int64  `json:"oneWay,omitempty"`         // of Planned, those that were sent one-way: neither in Count nor in Errors
-	Untimed        int64  `json:"untimed,omitempty"`        // of Count, the messages of other applications, which have no latency
+	OneWay         int64  `json:"oneWay,omitempty"`         // the part of Planned sent one-way; in neither Count nor Errors
+	Untimed        int64  `json:"untimed,omitempty"`        // the part of Count from other applications; has no latency
 
 	Priorities []Priority `json:"priorities,omitempty"` // of receive, in topics with priorities; ascending
 }
@@ -303,7 +307,7 @@ type Event struct {
 	What       string `json:"what"` // members, rewind, pause, restart, kill, freeze, churn; observed: master, route
 	Group      string `json:"group"`
 	Target     string `json:"target"`
-	TookMillis int64  `json:"tookMillis"` // until it was done
+	TookMillis int64  `json:"tookMillis"` // until the event had finished
 	// Result is a sentence: "reset to the first message in 8 queues; …".
 	Result     string        `json:"result"`
 	ResultCode *i18n.Message `json:"resultCode,omitempty"`
@@ -317,7 +321,7 @@ type Rewind struct {
 	Queues      int   `json:"queues"`
 	Exact       int   `json:"exact"`       // queues that were set to exactly the requested offset
 	Expected    int64 `json:"expected"`    // messages after the new offset that had been received
-	Replayed    int64 `json:"replayed"`    // of those, received again
+	Replayed    int64 `json:"replayed"`    // how many of Expected were received again
 	FirstMillis int64 `json:"firstMillis"` // until the first replayed message; -1: there was none
 }
 
@@ -330,8 +334,8 @@ type Rejection struct {
 	Count   int64  `json:"count"`
 	First   int64  `json:"firstMillis"`
 	Last    int64  `json:"lastMillis"`
-	Meaning string `json:"meaning"` // one line: what it means
-	Setting string `json:"setting"` // the broker setting that governs it, or ""
+	Meaning string `json:"meaning"` // one line that explains the rejection
+	Setting string `json:"setting"` // the broker setting that governs the rejection, or ""
 	Help    string `json:"help"`    // what usually helps
 	// Explanation identifies Meaning, Setting and Help, for their translation.
 	Explanation string `json:"explanation,omitempty"`
@@ -340,12 +344,14 @@ type Rejection struct {
 // GeneratorShare is one generator of a distributed run.
 type GeneratorShare struct {
 	Index int    `json:"index"` // from 0
-	Host  string `json:"host"`  // the name of its pod or machine
-	// ClockOffsetMicros is how far its clock was ahead of the coordinator's before the load, give or take
-	// ClockUncertaintyMicros. Its times are corrected by an offset that exceeds the uncertainty.
+	Host  string `json:"host"`  // the name of the generator's pod or machine
+	// ClockOffsetMicros is how far the generator's clock was ahead of the coordinator's clock before the load, plus or
+	// minus ClockUncertaintyMicros. If the offset exceeds the uncertainty, the generator's times are corrected by the
+	// offset.
 	ClockOffsetMicros      int64 `json:"clockOffsetMicros"`
 	ClockUncertaintyMicros int64 `json:"clockUncertaintyMicros"`
-	// ClockDriftMicros is by how much the offset had grown after the load. It and Usage are nil if the generator died.
+	// ClockDriftMicros is how much the offset had grown by the end of the load. ClockDriftMicros and Usage are nil if
+	// the generator died.
 	ClockDriftMicros *int64     `json:"clockDriftMicros,omitempty"`
 	Usage            *Generator `json:"usage,omitempty"`
 }
@@ -361,15 +367,15 @@ type Node struct {
 	AnonBytes     int64   `json:"anonBytes"` // RssAnon at the end
 	FileBytes     int64   `json:"fileBytes"` // RssFile at the end: mapped files
 	PeakAnonBytes int64   `json:"peakAnonBytes"`
-	Command       string  `json:"command"` // how it was started, empty for external nodes
+	Command       string  `json:"command"` // how the node was started; empty for external nodes
 
-	// Settings are the effective settings at the start of the load, as the node reported them, with secrets
-	// concealed. It is empty if the node did not respond.
+	// Settings are the effective settings at the start of the load, as the node reported them, with secrets concealed.
+	// Settings is empty if the node did not respond.
 	Settings map[string]string `json:"settings,omitempty"`
 }
 
-// Replication describes the bytes of the master's log that a slave had not confirmed, sampled at random
-// times during the load. With several slaves it is about the one furthest behind.
+// Replication describes the bytes of the master's log that a slave had not confirmed, sampled at random times during
+// the load. With several slaves, each sample is of the slave that is furthest behind.
 type Replication struct {
 	Broker  string `json:"broker"`
 	Samples int64  `json:"samples"`
@@ -395,7 +401,7 @@ type Generator struct {
 	GCPauseMillis float64 `json:"gcPauseMillis"` // sum of stop-the-world pauses
 	MaxProcs      int     `json:"maxProcs"`
 
-	GCMaxPauseMillis float64 `json:"gcMaxPauseMillis"` // the longest of them
+	GCMaxPauseMillis float64 `json:"gcMaxPauseMillis"` // the longest pause
 	GCCycles         int64   `json:"gcCycles"`
 	MachineCPU       float64 `json:"machineCPU"` // share of all cores that was busy, 0…1
 	StealShare       float64 `json:"stealShare"` // share of CPU time that the hypervisor gave to others

@@ -8,9 +8,10 @@ type Samples struct {
 	Topology *Topology `json:"topology,omitempty"`
 	// QueueLag has the uncommitted messages by consumer group, broker and queue ID. Topics with a count have none.
 	QueueLag map[string]map[string][]int64 `json:"queueLag,omitempty"`
-	// ReplicationLag is the mean of the bytes that the slowest slave had not confirmed, by broker. It needs RocketMQ 5.
+	// ReplicationLag is the mean of the bytes that the slowest slave had not confirmed, by broker. The value needs RocketMQ
+	// 5.
 	ReplicationLag map[string]int64 `json:"replicationLag,omitempty"`
-	// Connections sums up the TCP connections of the generators by remote address. Only Linux provides them.
+	// Connections sums up the TCP connections of the generators by remote address. Only Linux provides these counters.
 	Connections map[string]Connections `json:"connections,omitempty"`
 	// Deliveries are reported every ten seconds and at the end, and cover the time since the previous report.
 	Deliveries []DeliverySample `json:"deliveries,omitempty"`
@@ -28,7 +29,7 @@ const (
 	RoleProxy      = "proxy"
 )
 
-// NodeSample has what one node responded in an interval.
+// NodeSample holds the responses of one node in an interval.
 type NodeSample struct {
 	Name    string `json:"name"` // "broker-a" for a master, "broker-a/1" for a slave, and otherwise the address
 	Role    string `json:"role"`
@@ -36,11 +37,11 @@ type NodeSample struct {
 	Address string `json:"address"`
 	// Resolved is the key in Samples.Connections, if Address has a host name.
 	Resolved string `json:"resolved,omitempty"`
-	// RoundTrips are those of the probes, which are trivial requests at random times. Unanswered counts the probes that
-	// timed out or had no connection.
+	// RoundTrips holds the round-trip times of the probes, which are trivial requests at random times. Unanswered counts the
+	// probes that timed out or had no connection.
 	RoundTrips []int64 `json:"roundTrips,omitempty"`
 	Unanswered int     `json:"unanswered,omitempty"`
-	// Stats has those runtime statistics that the broker provided, by the names below.
+	// Stats holds the runtime statistics that the broker provided, under the Stat keys.
 	Stats map[string]float64 `json:"stats,omitempty"`
 	// PutTimes counts the puts of the broker's latest period of statistics by their duration, as in "10~50ms".
 	PutTimes map[string]int64 `json:"putTimes,omitempty"`
@@ -84,7 +85,8 @@ type GroupTopology struct {
 	Topic   string `json:"topic"`
 	Members int    `json:"members"`
 	Threads int    `json:"threads"` // of each member
-	// Exclusive says that each queue has one member, and Serial that its messages are processed one at a time.
+	// Exclusive means that each queue is assigned to one member. Serial means that the messages of a queue are processed one
+	// at a time.
 	Exclusive bool `json:"exclusive,omitempty"`
 	Serial    bool `json:"serial,omitempty"`
 }
@@ -98,7 +100,7 @@ type Connections struct {
 	MinRoundTrip  int64 `json:"minRoundTrip"`
 }
 
-// Plus returns the counters of both.
+// Plus returns the combined counters of c and o.
 func (c Connections) Plus(o Connections) Connections {
 	if c == (Connections{}) {
 		return o
@@ -110,7 +112,7 @@ func (c Connections) Plus(o Connections) Connections {
 }
 
 // DeliverySample sums up the messages of one phase that a member received from a queue. Retries, delayed messages and
-// those of others are left out.
+// messages of other senders are left out.
 type DeliverySample struct {
 	Phase  string `json:"phase"`
 	Group  string `json:"group"`
@@ -125,11 +127,12 @@ type DeliveryTimes struct {
 	Count      int64 `json:"count"`
 	Latency    int64 `json:"latency"` // from the intended time to the handler
 	Processing int64 `json:"processing"`
-	// Waiting is the time from the fetch to the handler, for a sample of Fetched messages, if the driver knows it.
+	// Waiting is the total time from the fetch to the handler, over a sample of Fetched messages. Both are 0 if the driver
+	// does not report the time of the fetch.
 	Fetched int64 `json:"fetched,omitempty"`
 	Waiting int64 `json:"waiting,omitempty"`
-	// UntilStored is the time from the intended time to the store timestamp, for the Stored messages that have one. Like
-	// its minimum, it includes the offset of the broker's clock.
+	// UntilStored is the total time from the intended time to the store timestamp, over the Stored messages that have a
+	// store timestamp. UntilStored and MinUntilStored include the offset of the broker's clock.
 	Stored         int64 `json:"stored,omitempty"`
 	UntilStored    int64 `json:"untilStored,omitempty"`
 	MinUntilStored int64 `json:"minUntilStored,omitempty"`
@@ -150,10 +153,10 @@ type SendWindow struct {
 	Phase string `json:"phase"`
 	Group string `json:"group"`
 	Max   int    `json:"max"` // sends in flight
-	// These count the results of sends by what limited their round.
+	// ByTarget, ByGenerator and ByMax count the results of sends by what limited their round.
 	ByTarget    int     `json:"byTarget"`
 	ByGenerator int     `json:"byGenerator"`
 	ByMax       int     `json:"byMax"`
 	CPU         float64 `json:"cpu"`  // cores that the generator used
-	CPUs        int     `json:"cpus"` // cores that it may use
+	CPUs        int     `json:"cpus"` // cores that the generator may use
 }

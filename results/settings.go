@@ -14,13 +14,13 @@ func (r *Run) isTargetSet(set string) bool {
 	return strings.HasPrefix(path, "broker.") || slices.Contains(r.Workload.TargetKeys, path)
 }
 
-// WorkloadSets returns the --set values that changed the workload itself, in order.
+// WorkloadSets returns the --set values that changed the workload itself, sorted.
 func (r *Run) WorkloadSets() []string {
 	return slices.DeleteFunc(slices.Sorted(slices.Values(r.Workload.Set)), r.isTargetSet)
 }
 
-// targetSettings returns the --set values that changed the target, in order. Those that
-// changed the workload are part of its hash.
+// targetSettings returns the sorted --set values that changed the target. Values that changed the
+// workload are covered by the workload's hash.
 func (r *Run) targetSettings() (all []string) {
 	for _, set := range r.Workload.Set {
 		if path, _, _ := strings.Cut(set, "="); r.isTargetSet(set) && !slices.Contains(r.Workload.LocatorKeys, path) {
@@ -61,7 +61,8 @@ func (r *Run) EffectiveSettings() map[string]string {
 	return all
 }
 
-// SyncsToDisk reports whether a broker is known to acknowledge only what is on its disk.
+// SyncsToDisk reports whether a broker is known to acknowledge a message only after flushing it to
+// disk.
 func (p *Profile) SyncsToDisk() bool {
 	for key, value := range p.Settings {
 		if strings.HasSuffix(key, "flushDiskType") && value == "SYNC_FLUSH" {
@@ -76,8 +77,8 @@ func (d *Durability) SettingsText() string {
 	return strings.Join(mapSlice(slices.Sorted(maps.Keys(d.Settings)), func(key string) string { return key + "=" + d.Settings[key] }), ", ")
 }
 
-// diffSettings returns the settings that differ between two targets, with both values,
-// and nothing if the settings of one are unknown.
+// diffSettings returns the settings that differ between two targets, with both values. It returns
+// nil if the settings of either target are unknown.
 func diffSettings(a, b map[string]string) (all [][3]string) {
 	if len(a) == 0 || len(b) == 0 {
 		return nil
@@ -92,8 +93,8 @@ func diffSettings(a, b map[string]string) (all [][3]string) {
 	return all
 }
 
-// WithoutSecrets conceals the secrets in what users set and nodes reported. Every write of
-// a run calls it, so that no caller can forget it.
+// WithoutSecrets conceals the secrets in what users set and nodes reported. Every write of a run
+// calls WithoutSecrets, so that no caller can forget to conceal secrets.
 func WithoutSecrets(run Run) Run {
 	run.Profile.Settings = secret.ConcealSettings(run.Profile.Settings)
 	run.Workload.Set = mapSlice(run.Workload.Set, secret.ConcealSet)

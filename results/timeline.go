@@ -15,8 +15,8 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// maxPoints bounds Record.Points, and so the memory for a run of days. In a longer timeline, adjacent points of
-// a phase are joined and lose their percentiles, which the logs still have. EachPoint yields the original
+// maxPoints bounds Record.Points, which limits the memory for a run that lasts days. In a longer timeline, adjacent
+// points of a phase are joined and lose their percentiles, which the logs still have. EachPoint yields the original
 // points.
 const maxPoints = 20_000
 
@@ -138,8 +138,8 @@ func JoinPoints(part []Point) Point {
 	return sum
 }
 
-// Add adds the operations of another interval, also those of brokers, and its rejections, and takes the greater lags
-// and lateness. Percentiles and means are lost.
+// Add adds the operations of another interval, including the per-broker operations, and its rejections. Lags and
+// lateness become the maximum of both intervals. Percentiles and means are lost.
 func (p *Point) Add(other *Point) {
 	p.Lag, p.Behind, p.LateMicros = MaxByKey(p.Lag, other.Lag), MaxByKey(p.Behind, other.Behind), max(p.LateMicros, other.LateMicros)
 	for key, n := range other.Rejections {
@@ -185,18 +185,18 @@ type Snapshot struct {
 	}
 	Outcomes map[string]int64 // errors so far, by name
 
-	Latencies Histograms // of the last interval, by the name of their log; they must not be changed
+	Latencies Histograms // of the last interval, by log name; must not be modified
 }
 
-// HasConsumers reports whether the run has a consumer group. Without one, nothing is known
-// of deliveries, and messages that were not received are not outstanding.
+// HasConsumers reports whether the run has a consumer group. Without a group, nothing is known about deliveries, and
+// messages that were not received are not outstanding.
 func (s *Snapshot) HasConsumers() bool {
 	_, ok := s.Point.Ops[OpReceive]
 	return ok
 }
 
-// Anomalies returns the counts of wrong deliveries so far, named as for Ledger.Value, without those that the
-// run does not check.
+// Anomalies returns the counts of wrong deliveries so far, named as for Ledger.Value, without the counts that the run
+// does not check.
 func (s *Snapshot) Anomalies() map[string]int64 {
 	all := map[string]int64{}
 	if l := &s.Ledger; s.HasConsumers() {
@@ -233,7 +233,7 @@ func (p OpPoint) Significant() OpPoint {
 	return p
 }
 
-// WithLatency returns p with the statistics of h, which may be nil. Those with too few samples are 0.
+// WithLatency returns p with the statistics of h, which may be nil. Percentiles with too few samples are 0.
 func (p OpPoint) WithLatency(h *hdrhistogram.Histogram) OpPoint { return p.WithSummary(LatencyOf(h)) }
 
 // WithSummary is WithLatency for a histogram that has been summarized.
@@ -244,10 +244,10 @@ func (p OpPoint) WithSummary(l Latency) OpPoint {
 	return p
 }
 
-// HasBytes reports whether Bytes is a measurement. It is not in older runs.
+// HasBytes reports whether Bytes is a measurement. Older runs did not record bytes.
 func (p OpPoint) HasBytes() bool { return p.Bytes > 0 || p.Count == 0 }
 
-// MarshalJSON writes null for the latencies that were not measured. They are read back as 0.
+// MarshalJSON writes null for the latencies that were not measured. A null is read back as 0.
 func (p OpPoint) MarshalJSON() ([]byte, error) {
 	p = p.Significant()
 	b := fmt.Appendf(nil, `{"planned":%d,"count":%d,"errors":%d`, p.Planned, p.Count, p.Errors)
@@ -268,8 +268,7 @@ func appendField(b []byte, name string, n int64, measured bool) []byte {
 	return fmt.Appendf(b, ",%q:%d", name, n)
 }
 
-// IsGenerator reports whether a name in Point.Nodes is that of a generator, including "generator 2" in a merged
-// run.
+// IsGenerator reports whether a name in Point.Nodes belongs to a generator, including "generator 2" in a merged run.
 func IsGenerator(node string) bool {
 	return node == GeneratorNode || strings.HasPrefix(node, GeneratorNode+" ")
 }
@@ -284,31 +283,34 @@ type Point struct {
 	Phase      string               `json:"phase"`
 	Ops        map[string]OpPoint   `json:"ops"`   // OpSend, OpReceive, …: of all groups together
 	Lag        map[string]int64     `json:"lag"`   // consumer group → messages behind, -1 unknown
-	Nodes      map[string]NodePoint `json:"nodes"` // "generator" is one of them
+	Nodes      map[string]NodePoint `json:"nodes"` // by node name; includes "generator"
 	LateMicros int64                `json:"late"`  // greatest lateness of the generator in the interval
 
 	Rejections map[string]int64 `json:"refusals,omitempty"` // Rejection.Key → rejected sends
 	Steal      float64          `json:"steal,omitempty"`    // share of the interval that the hypervisor gave to others
 	Backlog    int64            `json:"backlog,omitempty"`  // acknowledged, due and not yet received
-	Behind     map[string]int64 `json:"behind,omitempty"`   // broker → most bytes that a slave of it had not confirmed
+	Behind     map[string]int64 `json:"behind,omitempty"`   // broker → maximum of the bytes that a slave had not confirmed
 
 	Events  []LiveEvent      `json:"events,omitempty"`  // noticed in the interval, in the order of time
-	Cluster []NodeState      `json:"cluster,omitempty"` // all nodes, but only in an interval in which one has changed
+	Cluster []NodeState      `json:"cluster,omitempty"` // all nodes; set only in an interval in which a node's state changed
 	Ledger  map[string]int64 `json:"ledger,omitempty"`  // since the start; see Snapshot.LedgerCounts
 	Errors  map[string]int64 `json:"errors,omitempty"`  // of sends since the start, by name
 
-	// Generators has each generator of a distributed run, or nil if it was not measured. Nodes has their sum.
+	// Generators has an element for each generator of a distributed run, which is nil if that generator was not
+	// measured. Nodes has the sum over all generators.
 	Generators []*NodePoint `json:"generators,omitempty"`
 
-	// Brokers has Ops for each broker, from the first interval in which it had the operation; see Phase.Brokers.
+	// Brokers has Ops for each broker, from the first interval in which the broker had the operation; see
+	// Phase.Brokers.
 	Brokers map[string]map[string]OpPoint `json:"brokers,omitempty"`
 
-	// Samples are only in the points of Record.EachPoint, because they would take too much memory in Record.Points.
+	// Samples is set only in the points of Record.EachPoint, because samples would take too much memory in
+	// Record.Points.
 	Samples Samples `json:"samples,omitzero"`
 }
 
-// OpPoint is one operation within one interval. Messages count in the interval in which
-// they completed, but Planned is by their intended time.
+// OpPoint is one operation within one interval. Messages count in the interval in which they completed, but Planned
+// counts messages by their intended time.
 type OpPoint struct {
 	Planned int64 `json:"planned"`
 	Count   int64 `json:"count"`

@@ -48,7 +48,8 @@ func fileName(s string) string {
 	return strings.TrimLeft(s[:min(len(s), 80)], ".")
 }
 
-// NewDir creates the directory id below DefaultRoot and returns its path. If that exists, a number is appended.
+// NewDir creates the directory id below DefaultRoot and returns its path. If the directory already exists, a
+// number is appended to the name.
 func NewDir(id string) (string, error) { return newDir(DefaultRoot, id) }
 
 func newDir(root, id string) (string, error) {
@@ -71,8 +72,8 @@ func newDir(root, id string) (string, error) {
 }
 
 // Writer writes the record of a run in progress. Each line is handed to the operating system before the call
-// returns, so it survives a crash of the process; it survives a crash of the machine only after Close. A Writer
-// is safe for concurrent use.
+// returns, so the line survives a crash of the process. Lines survive a crash of the machine only after Close.
+// A Writer is safe for concurrent use.
 type Writer struct {
 	dir      string
 	mu       sync.Mutex
@@ -120,7 +121,7 @@ func Create(dir string, run *Run) (*Writer, error) {
 // a run.
 func conflictingFile(dir string) string {
 	entries, err := os.ReadDir(dir)
-	if err != nil { // the first write will report it
+	if err != nil { // the first write will report the error
 		return ""
 	}
 	for _, e := range entries {
@@ -151,11 +152,11 @@ func (w *Writer) Point(p Point) error {
 	return nil
 }
 
-// Interval appends the histogram of one interval, with its tag, to the log called name, which it creates if
+// Interval appends the histogram of one interval, with its tag, to the log called name, and creates the log if
 // necessary. Empty histograms are written too.
 //
-// Times in the logs count from the start of the load, like those of the timeline. The first call derives that
-// start from the preceding Point, which should end at the same time.
+// Times in the logs count from the start of the load, like the times in the timeline. The first call derives
+// that start from the preceding Point, which should end at the same time.
 func (w *Writer) Interval(name string, start, end time.Time, h *hdrhistogram.Histogram) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -233,13 +234,13 @@ func replaceFile(path string, body []byte, synced bool) error {
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
-		_ = os.Remove(f.Name()) // the earlier error is the one to report
+		_ = os.Remove(f.Name()) // report the earlier error instead
 		return withPath(err, path)
 	}
 	return nil
 }
 
-// withPath makes an error name path instead of the temporary file.
+// withPath replaces the name of the temporary file in err with path.
 func withPath(err error, path string) error {
 	if of, ok := errors.AsType[*fs.PathError](err); ok {
 		return &fs.PathError{Op: of.Op, Path: path, Err: of.Err}
