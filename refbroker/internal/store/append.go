@@ -41,8 +41,8 @@ func (s *Store) Append(m *protocol.Message) PutResult {
 	return res
 }
 
-// BeginAppend is the first half of Append: it assigns m its offsets. The caller may reuse m at once, but must
-// call FinishAppend before acknowledging it. Appends that are begun in between share one write.
+// BeginAppend is the first half of Append: it assigns m its offsets. The caller may reuse m at once, but must call FinishAppend
+// before it acknowledges the message. All appends that begin before the next FinishAppend can share one write.
 func (s *Store) BeginAppend(m *protocol.Message) PutResult { return s.beginAppend(m, false) }
 
 // BeginAppendInline is BeginAppend for a caller that can dispatch the message itself, which saves waking another thread. If the
@@ -109,7 +109,7 @@ func (s *Store) BeginAppendBatch(ms []protocol.Message) (res PutResult) {
 		e.hasPropCRC = e.hasPropCRC || s.needsPropCRC(m)
 		s.encode(buf, m, true)
 	}
-	if int64(len(buf.b)+blankSize) > s.cfg.MappedFileSizeCommitLog { // Java acknowledges it and stores nothing
+	if int64(len(buf.b)+blankSize) > s.cfg.MappedFileSizeCommitLog { // Java acknowledges such a batch and stores nothing
 		return s.reject(MessageIllegal)
 	}
 	e.bytes = buf.b
@@ -137,8 +137,8 @@ func (s *Store) reject(status Status) PutResult {
 	return PutResult{Status: status}
 }
 
-// validate applies Java's checks in Java's order. A message that was read from the log (StoreSize is set), such
-// as a delayed one, skips the body check: it would be lost if maxMessageSize had been lowered meanwhile.
+// validate applies Java's checks in Java's order. A message that was read from the log (StoreSize is set), such as a delayed
+// message, skips the check of the body size. Otherwise the message would be lost if maxMessageSize had been lowered meanwhile.
 func (s *Store) validate(m *protocol.Message) Status {
 	limit := protocol.MaxTopicName
 	if strings.HasPrefix(m.Topic, protocol.PrefixRetry) || strings.HasPrefix(m.Topic, protocol.PrefixDLQ) {
@@ -173,8 +173,8 @@ func (s *Store) Host() netip.AddrPort { return *s.host.Load() }
 // SetHost changes the storeHost of new records.
 func (s *Store) SetHost(host netip.AddrPort) { s.host.Store(&host) }
 
-// encode appends the record of m to buf. If whole is false, properties are still to be added, and the checksum
-// is set then.
+// encode appends the record of m to buf. If whole is false, offsetProps.fill adds more properties later, and the checksum
+// property is left to fill as well.
 func (s *Store) encode(buf *buffer, m *protocol.Message, whole bool) {
 	if !m.StoreHost.IsValid() {
 		m.StoreHost = s.Host()
@@ -194,9 +194,9 @@ func (s *Store) propCRCSize(m *protocol.Message) int {
 	return 0
 }
 
-// needsPropCRC reports whether a record gets the checksum property: always with enabledAppendPropCRC, otherwise
-// if its topic or properties contain a zero byte. The body CRC does not cover those, so recovery would mistake
-// the zero for a page that never reached the disk.
+// needsPropCRC reports whether a record gets the checksum property: always with enabledAppendPropCRC, otherwise if its topic or
+// properties contain a zero byte. The body CRC does not cover topic and properties, so recovery would mistake the zero for a
+// page that never reached the disk.
 func (s *Store) needsPropCRC(m *protocol.Message) bool {
 	return s.cfg.EnabledAppendPropCRC || hasZeros(m)
 }
@@ -207,7 +207,8 @@ func hasZeros(m *protocol.Message) bool {
 
 // removePropCRC removes a checksum property that m inherited from another record.
 func removePropCRC(m *protocol.Message) {
-	// Properties are full of underscores, which make the search for the name slow. Its last character is rare.
+	// Properties are full of underscores, which make a search for the property's name slow. So search first for '#', the name's
+	// last character, which is rare.
 	if strings.IndexByte(m.Properties, '#') >= 0 && strings.Contains(m.Properties, protocol.PropCRC32) {
 		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropCRC32)
 	}
@@ -333,8 +334,8 @@ func (s *Store) offsetProps(m *protocol.Message) (*offsetProps, Status) {
 	return l, PutOK
 }
 
-// removeMultiOffsets removes INNER_MULTI_QUEUE_OFFSET from a message that is not multi-dispatched. A client may
-// have copied it from another message; dispatch would trust it, and offset 0 would empty a queue.
+// removeMultiOffsets removes INNER_MULTI_QUEUE_OFFSET from a message that is not multi-dispatched. A client may have copied the
+// property from another message. Dispatch would trust the copied offsets, and an offset of 0 would empty a queue.
 func removeMultiOffsets(m *protocol.Message) {
 	if strings.Contains(m.Properties, innerPropPrefix) {
 		m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropInnerMultiQueueOff)
@@ -355,7 +356,8 @@ func claimsInnerBatch(m *protocol.Message) bool {
 
 // multiDispatchNames returns the additional queues that m is dispatched to.
 func (s *Store) multiDispatchNames(m *protocol.Message) []string {
-	// A dead letter was dispatched there before, and its sender is authorized for the group only.
+	// A dead letter is not dispatched to additional queues: the original message already was, and the sender of a dead letter
+	// is authorized only for the consumer group.
 	if !s.cfg.EnableLmq || !allowsLMQ(m.Topic) || strings.HasPrefix(m.Topic, protocol.PrefixDLQ) {
 		return nil
 	}

@@ -12,9 +12,9 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// The checkpoint file tells recovery what is known to be durable. It is Java's StoreCheckpoint (big-endian),
-// extended with offsets in an area that Java does not use. Java relies on store times, which are ordered only
-// until the clock is set back or another master's log replaces this one.
+// The checkpoint file tells recovery what is known to be durable. It is Java's StoreCheckpoint (big-endian), extended with
+// offsets in an area that Java does not use. Java relies on store times, which are ordered only until the clock is set back or
+// another master's log replaces the local log.
 //
 //	offset  bytes  field
 //	     0      8  store time of the last durable record, ms
@@ -111,7 +111,8 @@ func (t checkpointData) replayStartTime() int64 {
 }
 
 // checkpointCopySuffix names the second copy of the checkpoint. No replica knows where this log starts or how much of it was
-// durable, so a damaged checkpoint can only be restored locally. The copy is written first, and is therefore never the older one.
+// durable, so a damaged checkpoint can only be restored locally. The copy is written first, and is therefore never older than the
+// original.
 const checkpointCopySuffix = ".bak"
 
 type checkpoint struct {
@@ -148,8 +149,9 @@ func openCheckpoint(fsys vfs.FS, path string) (*checkpoint, error) {
 	return c, nil
 }
 
-// isWrittenByJava reports whether Java has written a checkpoint whose times differ from those beside the offsets. The other causes
-// are a flipped bit, and a failed write that has stored only a part of what the copy has.
+// isWrittenByJava reports whether Java was the last to write the original checkpoint. Java updates the times at the start of the
+// file, but not their copy beside the offsets. Two other causes of such a difference must not be mistaken for Java: a single
+// flipped bit, and a failed write that stored only a part of the new times, which the backup has in full.
 func isWrittenByJava(original, backup []byte) bool {
 	if bytes.Equal(original[offsetsAt:], zeros[:offsetsSize]) {
 		return !bytes.Equal(original, zeros[:len(original)])
@@ -233,7 +235,8 @@ func (c *checkpoint) setLogStart(start int64) error {
 	return c.write()
 }
 
-// checkpointConfirmOffset records the confirm offset in the checkpoint if it is limited, or if always is set.
+// checkpointConfirmOffset records the confirm offset in the checkpoint. If the offset is NoLimit, it does so only if always is
+// set.
 func (s *Store) checkpointConfirmOffset(always bool) {
 	if always || s.confirmOffset.Load() != NoLimit {
 		s.checkpoint.update(func(t *checkpointData) { t.confirmPhysical = s.ConfirmOffset() })

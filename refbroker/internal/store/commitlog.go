@@ -38,7 +38,7 @@ type commitLog struct {
 
 	files          atomic.Pointer[[]*segment]     // sorted by offset, without gaps
 	writeOffset    atomic.Int64                   // end of the last written record
-	writeTime      atomic.Int64                   // its store time; updated after writeOffset
+	writeTime      atomic.Int64                   // store time of the last written record; updated after writeOffset
 	flushed        atomic.Int64                   // the log is durable up to here
 	writeStartedAt atomic.Int64                   // start of the running write in ms, or 0
 	onStage        func(*queue, int64, bool) bool // see dispatcher.schedule
@@ -52,7 +52,7 @@ type commitLog struct {
 	closed          bool
 	partial         []byte // the start of the next replicated record; only the caller of Replicate uses it
 	stagedOffset    int64  // end of the last record that has been assigned an offset
-	storeTime       int64  // of that record
+	storeTime       int64  // store time of the record that ends at stagedOffset
 	pending         []*writeBatch
 	writing         bool
 	drains          int // number of goroutines in drain
@@ -160,7 +160,7 @@ type encodedRecords struct {
 	bytes      []byte
 	starts     []int // start of each record after the first; nil for a single record
 	hasPropCRC bool
-	inline     bool         // the appender offers to dispatch them
+	inline     bool         // the appender offers to dispatch the records itself
 	props      *offsetProps // still to be added to a single record, or nil
 }
 
@@ -195,7 +195,7 @@ func (l *commitLog) clearTornWrite(f *segment, at int64) error {
 	return nil
 }
 
-// zeroRange makes a range read as zeros, and writes them if it cannot punch a hole.
+// zeroRange makes a range read as zeros. It punches a hole or, if that fails, writes zeros.
 func zeroRange(f vfs.File, off, n int64) error {
 	err := f.PunchHole(off, n)
 	if err == nil {
@@ -238,7 +238,7 @@ func (l *commitLog) nextFile(base int64) (*segment, error) {
 	if err != nil {
 		return nil, createFileError{fmt.Errorf("create commit log file: %w", err)}
 	}
-	// A crash must not lose this file and keep the one after it.
+	// A crash must not lose this file and keep the next file.
 	if err := l.syncDirEntry(f); err != nil {
 		f.release()
 		return nil, err
@@ -246,7 +246,7 @@ func (l *commitLog) nextFile(base int64) (*segment, error) {
 	return f, nil
 }
 
-// takeSpare returns the spare segment, or nil. It waits for a requested one unless the store stops.
+// takeSpare returns the spare segment, or nil. If a spare is still being created, takeSpare waits for it unless the store stops.
 func (l *commitLog) takeSpare() *segment {
 	if !l.sparePending {
 		return nil
@@ -265,8 +265,8 @@ func (l *commitLog) takeSpare() *segment {
 	}
 }
 
-// returnSpare makes an unused segment the spare again. It first deletes the current spare, which follows it, so
-// that the files never have a gap.
+// returnSpare makes the unused segment f the spare again. The current spare follows f, and is deleted first so that the files
+// never have a gap.
 func (l *commitLog) returnSpare(f *segment) {
 	if l.spare == nil {
 		l.discard(f)
@@ -284,7 +284,8 @@ func (l *commitLog) returnSpare(f *segment) {
 	}
 }
 
-// discard deletes an unused segment. If it is needed later, it may belong in another log directory.
+// discard deletes an unused segment. The file is not kept for later, because by then the segment may belong in another log
+// directory.
 func (l *commitLog) discard(f *segment) {
 	f.release()
 	if err := l.removeUnused(f.base); err != nil {
@@ -292,8 +293,8 @@ func (l *commitLog) discard(f *segment) {
 	}
 }
 
-// removeUnused durably deletes the file at base, and any later ones that a failure has left behind. It begins with
-// the last, so that neither an error nor a crash leaves a gap.
+// removeUnused durably deletes the file at base, and any later files that a failure has left behind. It begins with the last
+// file, so that neither an error nor a crash leaves a gap.
 func (l *commitLog) removeUnused(base int64) error {
 	for _, dir := range l.paths.write {
 		path := filepath.Join(dir, fileName(base))
@@ -404,7 +405,8 @@ func (f *segment) sync(fsys vfs.FS) error {
 	return nil
 }
 
-// position returns the end of the log, and the store time of its last record or an earlier one.
+// position returns the end of the log, and the store time of the last record. During a write, the time may still be that of an
+// earlier record.
 func (l *commitLog) position() (end, storeTime int64) {
 	storeTime = l.writeTime.Load()
 	return l.writeOffset.Load(), storeTime
@@ -431,7 +433,8 @@ func (l *commitLog) close() {
 	}
 }
 
-// hasRecord reports whether a unit points to a record, or to an expired, damaged or lost one.
+// hasRecord reports whether a unit is consistent with the log: the unit is blank, or its record exists, has expired, is damaged
+// or is lost.
 func (l *commitLog) hasRecord(u unit) bool {
 	if u.blank() || u.phys < l.minOffset() || u.valid() && (u.end() <= l.cleanEnd || u.lost() && u.end() <= l.FileEnd()) {
 		return true
@@ -461,8 +464,8 @@ func (l *commitLog) FileEnd() int64 {
 	return files[len(files)-1].end()
 }
 
-// truncate makes end the end of the log. It removes later segments, newest first, and zeroes the rest of the
-// last one.
+// truncate makes end the end of the log. It removes later segments, newest first, and zeroes the rest of the segment that
+// contains end.
 func (l *commitLog) truncate(end int64, remove func(*segment) error) error {
 	files := *l.files.Load()
 	n := len(files)

@@ -73,7 +73,7 @@ func (f *segment) init() error {
 
 func (f *segment) end() int64 { return f.base + f.size }
 
-// acquire takes a reference, unless the last one has been released.
+// acquire takes a reference. It returns false if the last reference has already been released.
 func (f *segment) acquire() bool {
 	for {
 		n := f.refs.Load()
@@ -94,8 +94,9 @@ func (f *segment) release() {
 	}
 }
 
-// StoredAt implements index.Log. After a clean shutdown, a damaged record does not count against the index. Rebuilding that
-// would discard the units from the damage on, and only they tell which messages are lost if no replica has them.
+// StoredAt implements index.Log. After a clean shutdown it also returns true for a damaged record, so that the index is not
+// rebuilt. A rebuild would discard the consume queue units from the damage on, and if no replica has the records, only these
+// units tell which messages are lost.
 func (l *commitLog) StoredAt(phys, time int64) bool {
 	if phys < l.minOffset() {
 		return true
@@ -172,11 +173,11 @@ func (f *segment) touchRecord(at, limit int64) error {
 // pathSplitter separates the paths of storePathCommitLog.
 const pathSplitter = ","
 
-// logPaths are the commit log's directories (Java: MultiPathMappedFileQueue). Segment n goes to path n modulo
-// the number of paths, in sorted order. Paths on nearly full partitions are skipped, unless all are.
+// logPaths are the commit log's directories (Java: MultiPathMappedFileQueue). Segment n goes to path n modulo the number of
+// paths, in sorted order. Paths on nearly full partitions are skipped, unless all partitions are nearly full.
 type logPaths struct {
 	write []string // sorted
-	read  []string // get no new files
+	read  []string // read-only paths, which get no new files
 	full  atomic.Pointer[[]string]
 }
 
@@ -246,13 +247,14 @@ func findFiles(fsys vfs.FS, size int64, key string, dirs ...string) ([]foundFile
 	return files, nil
 }
 
-// maxRestoredFiles limits how many files restoreSequence creates. A wider gap is left for findFiles to reject, because it more
-// likely ends at a stray file.
+// maxRestoredFiles limits how many files restoreSequence creates. A wider gap is left for findFiles to reject, because a stray
+// file is a more likely cause of such a gap than lost files.
 const maxRestoredFiles = 1024
 
-// restoreSequence extends the files in dirs that are shorter than size, and creates those that are missing between two offsets or
-// between existing files, in the directory that dirOf returns. It returns the offsets from which bytes were missing, which now
-// read as zeros. Without any file it does nothing, because the directory may be the wrong one.
+// restoreSequence repairs the sequence of files in dirs. It extends the files that are shorter than size. It also creates the
+// files that are missing between the offsets from and to, or between existing files, in the directory that dirOf returns. The
+// result lists the offsets at which missing bytes began; these bytes now read as zeros. If dirs contain no file at all,
+// restoreSequence does nothing, because the directories may be misconfigured.
 func restoreSequence(fsys vfs.FS, size int64, dirs []string, from, to int64, dirOf func(base int64) string) (missing []int64, _ error) {
 	paths := map[int64]string{}
 	for _, dir := range dirs {

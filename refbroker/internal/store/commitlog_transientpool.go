@@ -12,7 +12,7 @@ import (
 // transientPool implements transientStorePoolEnable (Java: TransientStorePool and CommitRealTimeService). A
 // message is acknowledged once it is staged in memory, and commitLoop writes it to the log later. Readers see
 // only what has been written. As in Java, this is the only mode in which killing the process loses acknowledged
-// messages: those of the last commitIntervalCommitLog.
+// messages: the messages that were staged during the last commitIntervalCommitLog.
 //
 // Java has transientStorePoolSize buffers of one segment each, one for every segment that is being written or
 // was created in advance. Here memory is allocated on demand, but buffers are counted as Java would.

@@ -24,9 +24,9 @@ import (
 // compaction retains the newest message per key for topics with cleanup.policy=COMPACTION (Java:
 // CompactionStore). Package compact owns the files of each queue.
 //
-// Once a second it ingests the messages that have become durable and confirmed, so it never holds anything that
-// the log could still lose. Reads are served from the compacted files up to that point, and from the log after
-// it. The cleaner keeps a segment until its messages have been ingested. A new replica fetches from the master
+// Once a second, compaction ingests (copies into its files) the messages that have become durable and confirmed, so it never
+// holds anything that the log could still lose. Ingested messages are read from the compacted files, and later messages from
+// the commit log. The cleaner keeps a segment until its messages have been ingested. A new replica fetches from the master
 // what its own log no longer has.
 type compaction struct {
 	s               *Store
@@ -146,8 +146,8 @@ func (c *compaction) openFiles(q *queue) (*compact.Log, error) {
 	return compacted, nil
 }
 
-// logOf returns the compacted log of a queue, opening it if needed, or nil if the queue was deleted. On opening
-// it truncates messages past the end of the queue. They can come from a stopped replica that ingested
+// logOf returns the compacted log of a queue, opening it if needed, or nil if the queue was deleted. When logOf opens the
+// log, it truncates the messages past the end of the queue. Such messages can come from a stopped replica that ingested
 // unconfirmed messages, from a crash during Truncate, or from a deleted topic of the same name.
 func (c *compaction) logOf(q *queue) (*compact.Log, error) {
 	q.compactMu.Lock()
@@ -429,9 +429,9 @@ func (s *Store) getCompacted(q *GetQuery, cq *queue, res *GetResult) bool {
 	return true
 }
 
-// restorePhysicalOffset sets a compacted record's physical offset to that in the commit log, or to -1 if it has
-// expired there. Consumers send messages back by this offset, and the one in the compacted files would select a
-// different message.
+// restorePhysicalOffset replaces a compacted record's physical offset with the message's offset in the commit log, or with
+// -1 if the message has expired there. Consumers send messages back by physical offset, and an offset within the compacted
+// files would select a different message.
 func (s *Store) restorePhysicalOffset(r *compact.Record) {
 	phys, _, _, ok := s.ConsumeQueueUnit(r.Topic, r.QueueID, r.QueueOffset)
 	if !ok {

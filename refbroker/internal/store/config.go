@@ -65,7 +65,7 @@ type Config struct {
 	RecoverThreadPoolNums       int   `conf:"recoverThreadPoolNums"`
 	CheckCRCOnRecover           bool  `conf:"checkCRCOnRecover"`
 	EnabledAppendPropCRC        bool  `conf:"enabledAppendPropCRC"` // add a whole-record checksum as the last property
-	ForceVerifyPropCRC          bool  `conf:"forceVerifyPropCRC"`   // trust that checksum in records from Java too
+	ForceVerifyPropCRC          bool  `conf:"forceVerifyPropCRC"`   // trust that property in Java's records too
 	OSPageCacheBusyTimeOutMills int64 `conf:"osPageCacheBusyTimeOutMills"`
 
 	MessageIndexEnable bool `conf:"messageIndexEnable"`
@@ -92,7 +92,7 @@ type Config struct {
 	// For topics with cleanup.policy=COMPACTION.
 	EnableCompaction           bool  `conf:"enableCompaction"`
 	CompactionMappedFileSize   int64 `conf:"compactionMappedFileSize"`   // of records, see compact.Sizes
-	CompactionCqMappedFileSize int64 `conf:"compactionCqMappedFileSize"` // of their units
+	CompactionCqMappedFileSize int64 `conf:"compactionCqMappedFileSize"` // of compacted units
 	CompactionScheduleInternal int64 `conf:"compactionScheduleInternal"` // plus a jitter of up to the same length
 	CompactionThreadNum        int   `conf:"compactionThreadNum"`        // queues compacted in parallel
 

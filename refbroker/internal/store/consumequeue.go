@@ -39,7 +39,7 @@ type queue struct {
 	min, max atomic.Int64 // offset of the first message, and after the last
 	readHint atomic.Int64 // batch queues: the unit at which the last reader stopped
 
-	watched   atomic.Int32 // rounds for which new records are still dispatched at once; see dispatchSchedule
+	watched   atomic.Int32 // dispatch rounds for which new records are still dispatched at once; see dispatchSchedule
 	stagedEnd atomic.Int64 // end of the last record that was appended
 
 	// Used by dispatch only:
@@ -55,8 +55,8 @@ type queue struct {
 	compacted atomic.Pointer[compact.Log] // nil unless the topic is compacted
 }
 
-// load finds the queue's files and its last unit. Like Java, it searches from the third last file for the first
-// invalid unit. After a crash there may be more units after that one; they are discarded.
+// load finds the queue's files and its last unit. Like Java, it searches from the third last file for the first invalid
+// unit. After a crash there may be more units after the invalid unit; they are discarded.
 func (q *queue) load(clean, restore bool) error {
 	lost, err := q.list(restore)
 	if err != nil {
@@ -127,7 +127,7 @@ func (q *queue) scan(from int64) (int64, error) {
 				return n + int64(i), nil
 			}
 			if !q.isOrdered(u, q.maxPhys) {
-				// Either this unit or the previous one is wrong.
+				// Either this unit or the previous unit is wrong.
 				return max(n+int64(i)-1, from), nil
 			}
 			q.maxPhys = max(q.maxPhys, u.endOrZero())
@@ -136,7 +136,7 @@ func (q *queue) scan(from int64) (int64, error) {
 	}
 }
 
-// maxQueueOffset exceeds any real queue offset. No checksum covers offsets, so a larger one indicates damage.
+// maxQueueOffset exceeds any real queue offset. No checksum covers offsets, so a larger offset indicates damage.
 const maxQueueOffset = 1 << 50
 
 // truncate removes the units from end on, with their extensions and compacted messages.
@@ -166,8 +166,8 @@ func (q *queue) truncateCompacted() error {
 	return nil
 }
 
-// truncateFromPhys removes the units of records at or after a physical offset, and everything from the first
-// invalid unit on. The last unit shows whether there are any.
+// truncateFromPhys removes the units of records at or after a physical offset, and everything from the first invalid unit
+// on. If the last unit is valid and before that offset, nothing is removed.
 func (q *queue) truncateFromPhys(phys int64) error {
 	out := func(u unit) bool { return !u.valid() || !u.blank() && u.phys >= phys }
 	first, end := q.firstUnit(), q.end.Load()
@@ -194,8 +194,9 @@ func (q *queue) truncateFromPhys(phys int64) error {
 	return q.truncate(n)
 }
 
-// searchTail is search for a predicate that accepts the last unit. It passes over a single damaged unit that the
-// predicate accepts, which would otherwise be mistaken for the start of the tail.
+// searchTail returns the first unit of the tail, the run of units at the end of the queue that inTail accepts. inTail must
+// accept the last unit. Unlike search, searchTail skips a single damaged unit that inTail accepts, which would otherwise
+// be mistaken for the start of the tail.
 func (q *queue) searchTail(inTail func(unit) bool) (int64, error) {
 	for from, end := q.firstUnit(), q.end.Load(); ; {
 		n, err := q.bisect(from, end, inTail)
@@ -261,8 +262,8 @@ func (q *queue) bisect(lo, hi int64, pass func(unit) bool) (int64, error) {
 	return lo + int64(k), failed
 }
 
-// locate returns the unit that contains the message at offset. If that is missing it returns the next unit, or
-// end.
+// locate returns the unit that contains the message at offset. If that message is missing, locate returns the next unit,
+// or end.
 func (q *queue) locate(offset int64) (int64, error) {
 	if !q.kind.batch {
 		return offset, nil
@@ -427,7 +428,7 @@ func (q *queue) sync(leastPages int, dirs *dirSet) error {
 	return q.unitFiles.sync(end, leastPages, dirs)
 }
 
-// markUnsynced makes the next sync cover all files, because after a crash it is unknown what is durable.
+// markUnsynced makes the next sync cover all files, because a crash leaves no record of which units are durable.
 func (q *queue) markUnsynced() {
 	q.synced.Store(q.firstUnit())
 	if q.ext != nil {
@@ -501,10 +502,10 @@ type queueDamage struct {
 
 // findEnd returns the end of the queue.
 //
-// After a clean shutdown, that is where the zeros begin, found by bisection. If anything follows, or the last
-// unit does not point to its record, the files are checked as after a crash: units must be valid, ascending and
-// within the log, and the last must point to a record. The queue ends before the first unit that fails, and
-// what follows is recorded as damage.
+// After a clean shutdown, the queue ends where the zeros begin, which a binary search finds. If nonzero bytes follow, or
+// the last unit does not point to its record, the files are checked as after a crash: units must be valid, ascending and
+// within the log, and the last must point to a record. The queue ends before the first unit that fails, and what follows
+// is recorded as damage.
 func (q *queue) findEnd(from int64, clean bool) (int64, error) {
 	if clean {
 		if n, ok, err := q.findCleanEnd(from); err != nil || ok {
@@ -567,7 +568,7 @@ func (q *queue) findCleanEnd(from int64) (n int64, ok bool, err error) {
 		}
 	}
 	q.synced.Store(n)
-	if limit-n > q.unitsPerFile() || n == 0 { // see getForAppend for a file without units
+	if limit-n > q.unitsPerFile() || n == 0 { // getForAppend may have left a file without units
 		err = q.unitFiles.truncate(n)
 	}
 	if err != nil || n == from {
@@ -628,8 +629,9 @@ func (q *queue) damageAttrs() []any {
 		"topic", q.topic, "queue", q.id, "unit", q.damage.at, "unitsAfter", q.damage.oldEnd - q.damage.at}
 }
 
-// restoreEnd gives a damaged queue that has no records left in the log its old end, so that no offset is
-// reused. This is unnecessary if the log still starts at 0: then the records were lost with the power.
+// restoreEnd restores the old end of a damaged queue whose records have all left the log, so that no queue offset is
+// reused. If the log still starts at 0, no record has expired. A power loss has then dropped the records, and restoreEnd
+// does nothing.
 func (q *queue) restoreEnd() error {
 	if q.damage == nil || q.log.minOffset() == 0 || q.end.Load() > 0 || q.kind.batch || q.damage.oldEnd >= maxQueueOffset {
 		return nil
@@ -637,8 +639,8 @@ func (q *queue) restoreEnd() error {
 	return q.padTo(q.damage.oldEnd, (q.damage.oldEnd-1)/q.unitsPerFile()) // without a file, nothing would record the end
 }
 
-// backToExpired steps back from unit n and returns the unit after the last expired one. A binary search that
-// hit a damaged unit may have overshot.
+// backToExpired steps back from unit n and returns the unit after the last expired unit. A binary search that hit a
+// damaged unit may have overshot.
 func (q *queue) backToExpired(n, logMin int64) (int64, error) {
 	for first := q.firstUnit(); n > first; n-- {
 		u, err := q.unit(n - 1)
@@ -649,9 +651,9 @@ func (q *queue) backToExpired(n, logMin int64) (int64, error) {
 	return n, nil
 }
 
-// offsetByTime searches a batch queue by store time (ms) as Java does: only within the last file whose first
-// unit is not newer, or else the first file. A record is represented by its first message. A time at or after
-// that file's last unit yields that unit.
+// offsetByTime searches a batch queue by store time (ms) as Java does. It searches only one file: the last file whose
+// first unit is not newer than ms, or else the first file. The result is the offset of a record's first message. A time at
+// or after the file's last unit yields the offset of that unit.
 func (q *queue) offsetByTime(ms int64, upper bool) int64 {
 	base, err := q.baseByTime(ms, upper)
 	if err != nil {

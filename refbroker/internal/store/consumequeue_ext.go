@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// extension stores one variable-size unit for each unit of a consume queue, with enableConsumeQueueExt. Its
-// address replaces the tags code in the queue's unit (Java: ConsumeQueueExt; big-endian):
+// extension stores one variable-size unit for each unit of a consume queue, with enableConsumeQueueExt. The
+// address of the extension unit replaces the tags code in the queue's unit (Java: ConsumeQueueExt; big-endian):
 //
 //	offset  bytes  field
 //	     0      2  size of the unit, 20 + n ≤ 32767; 0 after the last one, -1
@@ -51,7 +51,7 @@ func (x *extension) add(e *ExtUnit) int64 {
 	at := x.end.Load() + int64(len(x.pending))
 	if left := x.fileSize - at%x.fileSize; size > left-extFree {
 		rest := make([]byte, left)
-		if left >= 2 { // less only after a damaged unit
+		if left >= 2 { // less is left only after a damaged unit
 			binary.BigEndian.PutUint16(rest, math.MaxUint16)
 		}
 		x.pending = append(x.pending, rest...)
@@ -140,7 +140,7 @@ func (x *extension) load(q *queue, clean, restore bool) error {
 }
 
 // alignWithQueue makes the extension end after the unit that the queue's last unit points to. If the queue's
-// last files contain no address, it ends after its own last unit.
+// last files contain no address, the extension ends after its own last unit.
 func (x *extension) alignWithQueue(q *queue, clean bool) error {
 	end, err := x.findEnd(q)
 	if err != nil {
@@ -176,7 +176,7 @@ func (x *extension) findEnd(q *queue) (int64, error) {
 		}
 	}
 	if from == q.firstUnit() {
-		return first, nil // no unit needs it
+		return first, nil // no queue unit points into the extension
 	}
 	return x.scanFile(limit - x.fileSize)
 }
@@ -200,7 +200,7 @@ func (x *extension) scanFile(base int64) (int64, error) {
 	}
 }
 
-// expire deletes the files before the one that holds an address.
+// expire deletes the files that precede the file that contains an address.
 func (x *extension) expire(address int64) error {
 	if !isExtAddress(address) {
 		return nil

@@ -26,8 +26,7 @@ import (
 //	               message in SCHEDULE_TOPIC_XXXX; or the address of an
 //	               extension unit, see extension
 //
-// Units before the first message of a queue that does not start at 0 are
-// (0, 0x7FFFFFFF, 0) as far as they share its file.
+// If a queue does not start at offset 0, its first file is padded with blank units, (0, 0x7FFFFFFF, 0), up to the first message.
 const cqUnitSize = 20
 
 // A batch consume queue, for topics with queue.type=BatchCQ, is a sequence of
@@ -157,9 +156,9 @@ var fileSizeKeys = map[string]string{
 	"batchconsumequeue": "mapperFileSizeBatchConsumeQueue",
 }
 
-// list finds the files. An empty file that is not the last one, left by a failed sync and a power loss, is
-// resized. lost is the first unit of the first such file, or math.MaxInt64. With restore, files that are too short or
-// missing between others count as such files too.
+// list finds the files. A failed sync followed by a power loss can leave an empty file before the last file; list extends such a
+// file to its full size. With restore, list also extends files that are too short, and creates files that are missing between
+// others. lost is the first unit of the first file that was repaired in any of these ways, or math.MaxInt64.
 func (u *unitFiles) list(restore bool) (lost int64, err error) {
 	if lost = math.MaxInt64; restore {
 		if lost, err = u.restoreFiles(); err != nil {
@@ -229,7 +228,7 @@ func (u *unitFiles) firstUnit() int64 {
 	return first
 }
 
-// bounds returns the first unit of the first file and the one after the last.
+// bounds returns the range of units that the files can hold. end is exclusive.
 func (u *unitFiles) bounds() (first, end int64) {
 	u.mu.RLock()
 	defer u.mu.RUnlock()
@@ -239,7 +238,7 @@ func (u *unitFiles) bounds() (first, end int64) {
 	return u.files[0].base / u.unitSize, (u.files[len(u.files)-1].base + u.fileSize) / u.unitSize
 }
 
-// readFile is read for units that are not in the tail.
+// readFile implements read for units that are not in the tail.
 func (u *unitFiles) readFile(buf []byte, n int64) (int, error) {
 	f, err := u.rlockFile(n*u.unitSize, false)
 	if f == nil {
@@ -349,9 +348,9 @@ func (u *unitFiles) open(f *cqFile) error {
 	return nil
 }
 
-// syncLastFile makes the last file durable before the next is created, so that a crash cannot keep a later file
-// and lose an earlier one or its length. A failed sync is fatal for appends, but dispatch continues. It returns
-// an error only if the file's name is not durable, because list rejects a gap.
+// syncLastFile makes the last file durable before the next is created, so that a crash cannot keep a later file and lose an
+// earlier file or its length. A failed sync is fatal for appends, but dispatch continues. A sync failure is returned only if the
+// file's directory entry is not durable, because list rejects a gap.
 func (u *unitFiles) syncLastFile() error {
 	n := len(u.files)
 	if n == 0 {
@@ -371,7 +370,7 @@ func (u *unitFiles) create(f *cqFile) error {
 	if err := u.syncLastFile(); err != nil {
 		return err
 	}
-	// sync covers the entries in root, but not root's own.
+	// unitFiles.sync makes the directory entries inside root durable, but not the entry of root itself.
 	root := filepath.Dir(filepath.Dir(u.dir))
 	if _, err := u.fs.Stat(root); errors.Is(err, fs.ErrNotExist) {
 		if err := vfs.MakeDirs(u.fs, root); err != nil {
@@ -412,8 +411,8 @@ func (f *cqFile) close() {
 	}
 }
 
-// truncate deletes the files after unit end (the first file only if end is 0) and zeroes the rest of the last
-// one, so that no old unit can reappear.
+// truncate deletes the files that hold no unit before end, and zeroes the rest of the last remaining file, so that no old unit
+// can reappear. It deletes the first file only if end is 0.
 func (u *unitFiles) truncate(end int64) error {
 	u.truncateTail(end)
 	u.mu.Lock()
@@ -483,8 +482,8 @@ func (u *unitFiles) needsSync(to int64, leastPages int) bool {
 	return from < to && (to*u.unitSize>>12)-(from*u.unitSize>>12) >= int64(leastPages)
 }
 
-// sync makes the units before unit to durable, if needsSync, except those in the tail. It adds the directories of
-// new files to dirs, for the caller to sync.
+// sync makes the units before unit to durable, except for the units in the tail. It does nothing unless needsSync reports enough
+// dirty pages. It adds the directories of new files to dirs, for the caller to sync.
 func (u *unitFiles) sync(to int64, leastPages int, dirs *dirSet) error {
 	from, to := u.synced.Load(), min(to, u.firstUnwritten())
 	if !u.needsSync(to, leastPages) {
@@ -499,7 +498,8 @@ func (u *unitFiles) sync(to int64, leastPages int, dirs *dirSet) error {
 	return nil
 }
 
-// syncFile syncs the file that contains byte at, which may be new if at is its first byte.
+// syncFile syncs the file that contains byte at. If at is the file's first byte, the file may be new, so its directories are
+// added to dirs.
 func (u *unitFiles) syncFile(at int64, dirs *dirSet) error {
 	f, err := u.rlockFile(at, false)
 	if f == nil {
@@ -538,7 +538,7 @@ func (d *dirSet) sync(fsys vfs.FS) error {
 	})
 }
 
-// close closes the files for good.
+// close closes the files permanently: they cannot be reopened.
 func (u *unitFiles) close() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -555,7 +555,7 @@ func (u *unitFiles) close() {
 // busy, the limit is exceeded temporarily.
 type openFiles struct {
 	mu    sync.Mutex
-	limit int // what connections have left of the descriptors; minOpenFiles applies if it is less
+	limit int // descriptors that connections have left for queue files; at least minOpenFiles are used
 	files []*cqFile
 	hand  int
 }

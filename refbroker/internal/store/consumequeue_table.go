@@ -101,9 +101,9 @@ func (t *queueTable) get(topic string, id int32) *queue {
 // maxFileCreators limits the appenders that create a file at the same time, because each occupies a thread.
 const maxFileCreators = 2
 
-// getForAppend is get for a queue that is about to get a record. It creates the first file of a new queue, which takes
-// far longer than dispatching a record. If dispatch did that, a client that starts many queues would
-// delay the messages of all others; now it only slows itself down.
+// getForAppend is get for a queue that is about to get a record. It creates the first file of a new queue, which takes far
+// longer than dispatching a record. If dispatch created the file, a client that starts many queues would delay the messages of
+// all other clients. This way, such a client delays only its own messages.
 func (t *queueTable) getForAppend(topic string, id int32) *queue {
 	q := t.get(topic, id)
 	if !q.prepared.Load() {
@@ -341,10 +341,10 @@ func QueueSize(topic string) int { return 1024 + 4*len(topic) }
 // callers do.
 func (s *Store) QueueMemory() *budget.Table { return &s.queues.memory }
 
-// HasQueue reports whether a queue is one of those that QueueCount counts.
+// HasQueue reports whether the store holds a queue in memory, so that QueueCount includes it.
 func (s *Store) HasQueue(topic string, id int32) bool { return s.queues.find(topic, id) != nil }
 
-// ReserveQueue makes a queue count before its first message arrives. It creates no file.
+// ReserveQueue adds a queue to QueueCount and QueueMemory before its first message arrives. It creates no file.
 func (s *Store) ReserveQueue(topic string, id int32) { s.queues.get(topic, id) }
 
 // Topics returns the topics that have a queue with messages, sorted.
@@ -365,8 +365,10 @@ func (s *Store) Queues(topic string) []int32 {
 	return ids
 }
 
-// lockQueues takes flushMu and the dispatch lock, unless the broker stops first. It waits for blocked dispatch
-// without flushMu, behind which a truncation would keep the cleaner from freeing space.
+// lockQueues takes flushMu and the dispatch lock. It returns false if the broker stops while dispatch is blocked.
+//
+// While dispatch is blocked, lockQueues waits without holding flushMu. Otherwise Truncate could wait for flushMu while it
+// holds the cleaner's lock, and the cleaner could not free the disk space that dispatch needs.
 func (s *Store) lockQueues() bool {
 	for {
 		s.flushMu.Lock()
@@ -415,9 +417,9 @@ func (s *Store) DeleteTopic(topic string) error {
 	return nil
 }
 
-// IsValidDirName reports whether a topic can name the directory of its queues. Append rejects other topics. The
-// log may still contain them, from a Java broker, which checks less, or through damage, since no checksum
-// covers the topic. Such messages are in no queue.
+// IsValidDirName reports whether a topic can name the directory of its queues. Append rejects other topics. The log may still
+// contain such topics, because a Java broker checks less, and because a topic that no checksum covers may be damaged. Such
+// messages are in no queue.
 func IsValidDirName(topic string) bool {
 	if topic == "" || topic == "." || topic == ".." || len(topic) > maxRetryTopic {
 		return false

@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// unitTail holds a queue's newest units, which readers see but which are not in its last file yet. It saves the system
-// call for each queue and round that Java avoids by writing through a mapping.
+// unitTail holds a queue's newest units, which readers see but which are not in its last file yet. The tail saves one
+// system call for each queue in each dispatch round. Java avoids these calls by writing through a mapping.
 //
 // Kill -9 loses the tail. That is safe under the same rule as a power loss: recovery rebuilds the units of all
 // records after the checkpoint. All tails are therefore written before the checkpoint advances, and before a segment
@@ -16,7 +16,7 @@ import (
 // The tail never extends past the last page that has been written to. Dispatch thus creates files and allocates
 // blocks itself, and stalls on a full disk before it publishes a unit that cannot be stored.
 type unitTail struct {
-	mu    sync.Mutex // also held while units is written
+	mu    sync.Mutex // also held while the tail is written to the file
 	start int64      // number of the first unit; meaningless while units is empty
 	units []byte     // never grows beyond its capacity
 }
@@ -25,7 +25,7 @@ const (
 	pageSize = 4 << 10
 
 	// tailBudget is the memory that the queues share equally for their tails. A queue's share is renewed after each
-	// full flush, so the total can exceed it by a small factor while the number of queues grows.
+	// full flush, so the total can exceed the budget by a small factor while the number of queues grows.
 	tailBudget = 8 << 20
 )
 

@@ -16,8 +16,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Finding damage. Every record is verified when recovery scans it, when a reader gets it, and when it is sent to or received
-// from a replica. Whoever finds an invalid one reports the place and stalls; only Repair changes the files.
+// Finding damage. Every record is verified when recovery scans it, when a reader gets it, and when it is sent to or received from
+// a replica. Whoever finds an invalid record reports its position and stalls; only Repair changes the files.
 //
 // A message body can be laid out as a record, and an offset may itself be damaged. So a range counts as damaged only if it is
 // reached by following the records from the start of their segment.
@@ -28,8 +28,8 @@ var ErrDamaged = errors.New("the record is damaged, and is being repaired")
 // span is the part of the log from one record boundary to another, within one segment.
 type span struct{ from, to int64 }
 
-// verify returns the size of the record or end marker at the start of b, whose physical offset is at. It returns 0 unless
-// that is complete and matches its checksum. A record without a checksum of its own, from Java or from before
+// verify returns the size of the record or end marker at the start of b, whose physical offset is at. It returns 0 unless the
+// record is complete and matches its checksum. A record without a checksum of its own, from Java or from before
 // enabledAppendPropCRC, has only its body and its lengths verified.
 func (l *commitLog) verify(b []byte, at int64) int64 {
 	if isEndOfFile(b) {
@@ -58,8 +58,9 @@ func (l *commitLog) verify(b []byte, at int64) int64 {
 	return int64(size)
 }
 
-// hasLostEnd reports whether damage has overwritten the end of a record's properties, and with it any checksum. Intact properties
-// nearly always end with a separator. after is what follows the record, as far as it is known.
+// hasLostEnd reports whether damage has overwritten the end of a record's properties, where the checksum property would be.
+// Intact properties nearly always end with a separator. after holds the bytes that follow the record, as far as the caller has
+// them.
 func hasLostEnd(properties string, after []byte) bool {
 	switch {
 	case properties == "" || strings.HasSuffix(properties, "\x02"):
@@ -84,8 +85,8 @@ func (f *segment) hasHeaderAt(at, end int64) bool {
 	return isEndOfFile(b) || len(b) >= protocol.OffSysFlag && physicalOffset(b) == at
 }
 
-// seek follows the records of the segment by their sizes, and returns the start of the one that contains a physical offset.
-// If damage breaks the chain before that, it returns the last record that it has reached.
+// seek follows the records of the segment by their sizes, and returns the start of the record that contains a physical offset. If
+// damage breaks the chain earlier, seek returns the last record that it has reached.
 func (f *segment) seek(offset, end int64) int64 {
 	for at := f.base; ; {
 		next := at + int64(binary.BigEndian.Uint32(f.data[at-f.base:]))
@@ -96,13 +97,13 @@ func (f *segment) seek(offset, end int64) int64 {
 	}
 }
 
-// nextIntact returns the start of the first intact record or end marker after a damaged one, or end if the segment has none
-// before end.
+// nextIntact returns the start of the first intact record or end marker after the damaged record. If the segment has none before
+// end, it returns end, or the end of the segment if that comes first.
 func (l *commitLog) nextIntact(f *segment, damaged, end int64) int64 {
 	end = min(end, f.end())
 	from := damaged + 1
-	// A body can imitate a record, so the search for one is the last resort. The size and the other lengths are redundant, and
-	// one of them usually still leads to the next record.
+	// A message body can imitate a record, so scanning for the next record is the last resort. The record's size field equals the
+	// sum of its other lengths, so either the size or the sum usually still leads to the next record.
 	if b := f.slice(damaged, end); len(b) >= minRecordSize {
 		size := int64(binary.BigEndian.Uint32(b))
 		bodyEnd, sum := sumLengths(b)
@@ -115,7 +116,7 @@ func (l *commitLog) nextIntact(f *segment, damaged, end int64) int64 {
 			from = max(from, damaged+size)
 		}
 	}
-	marker := end // counts only if no record follows it
+	marker := end // an end marker counts only if no record follows it
 	for at := from; at+blankSize <= end; at++ {
 		if (at-f.base)%pageSize == 0 { // a record may begin with zeros, which a sparse file need not store
 			at = min(max(at, f.base+vfs.NextData(f.file, at-f.base, f.size)-protocol.OffMagic), end-blankSize)
@@ -136,8 +137,8 @@ func (l *commitLog) nextIntact(f *segment, damaged, end int64) int64 {
 // maxBytesAfterBody is the size of the longest topic and properties, with their lengths.
 const maxBytesAfterBody = 2 + 255 + 2 + protocol.MaxPropertiesLen
 
-// sumLengths returns where the body of a damaged record ends, and where the record does by the lengths of body, topic and
-// properties. The size is 0 if b is too short for them.
+// sumLengths computes a damaged record's size from the lengths of its body, topic and properties. It also returns where the body
+// ends, relative to the start of the record. size is 0 if b is too short to contain the lengths.
 func sumLengths(b []byte) (bodyEnd, size int64) {
 	topicWidth := int64(1)
 	if binary.BigEndian.Uint32(b[protocol.OffMagic:]) == protocol.MagicV2 {
@@ -175,7 +176,8 @@ func (l *commitLog) walk(f *segment, at, end int64, visit func(part span, intact
 	})
 }
 
-// examine returns what contains a physical offset of f, and the damaged ranges that it has found on the way there.
+// examine returns the record, end marker or damaged range that contains a physical offset of f. It also returns all damaged
+// ranges that it has passed, including around if around is damaged.
 func (l *commitLog) examine(f *segment, offset, end int64) (around span, damaged []span, _ error) {
 	err := vfs.Guard(func() error {
 		return l.walk(f, f.seek(offset, end), end, func(part span, intact bool) bool {
@@ -205,8 +207,8 @@ func (l *commitLog) isDamagedAt(offset, end int64) bool {
 	return err == nil && slices.Contains(damaged, around)
 }
 
-// recordAround returns the record or end marker that contains a physical offset of f. If that is damaged or cannot be read, it
-// reports the damage and fails.
+// recordAround returns the record or end marker that contains a physical offset of f. If the record is damaged or cannot be read,
+// recordAround reports the damage and fails.
 func (s *Store) recordAround(f *segment, offset int64) (span, error) {
 	around, damaged, err := s.log.examine(f, offset, s.log.writeOffset.Load())
 	if err == nil && around.to > offset && !slices.Contains(damaged, around) {
@@ -216,8 +218,9 @@ func (s *Store) recordAround(f *segment, offset int64) (span, error) {
 	return span{}, errors.Join(fmt.Errorf("offset %d of the log: %w", offset, ErrDamaged), err)
 }
 
-// checkLastSegment makes the store read-only if the file to which it appends has been deleted. Writes to that file still
-// succeed, but they vanish with the process. The mapping is the last copy of the records, so it saves them under the old name.
+// checkLastSegment makes the store read-only if the segment that it appends to has been deleted. Writes to a deleted file still
+// succeed, but the data is lost when the process exits. The mapping is the last copy of the records, so checkLastSegment saves
+// them under the file's old name.
 func (s *Store) checkLastSegment() {
 	f := s.log.find(s.log.writeOffset.Load() - 1)
 	if f == nil {
@@ -239,7 +242,7 @@ func (s *Store) checkLastSegment() {
 	}
 }
 
-// maxReports bounds the places that wait for Repair. Readers that are stalled at further ones report them again.
+// maxReports limits the damage reports that wait for Repair. Further reports are dropped, but the stalled readers repeat them.
 const maxReports = 1024
 
 // damageReports holds the places at which damage is suspected, until Repair takes them.
@@ -260,7 +263,7 @@ type unitNumber struct {
 
 func (d *damageReports) reportOffset(offset int64) { addReport(d, &d.offsets, offset) }
 
-// reportUnit reports that a unit does not lead to an intact record of its queue. Either may be damaged.
+// reportUnit reports that a unit does not lead to an intact record of its queue. Either the unit or the record may be damaged.
 func (d *damageReports) reportUnit(q *queue, number int64) {
 	addReport(d, &d.units, unitNumber{q, number})
 }
@@ -282,14 +285,14 @@ func (d *damageReports) take() (offsets []int64, units []unitNumber) {
 	return offsets, units
 }
 
-// DamageFound receives when there is work for Repair.
+// DamageFound returns a channel that is signaled when there is work for Repair.
 func (s *Store) DamageFound() <-chan struct{} { return s.damage.wakeup }
 
 // Cursor remembers which part of the log a sequential reader has verified. The zero value is ready for use.
 type Cursor struct{ from, to int64 }
 
-// ViewIntact is View, but the view ends before any damaged record. The error matches ErrDamaged if offset is in one. It need not
-// be a record boundary. The log must not have been truncated since c was first used.
+// ViewIntact is View, but the view ends before any damaged record. The error matches ErrDamaged if offset is inside a damaged
+// record. offset need not be a record boundary. The log must not have been truncated since c was first used.
 func (s *Store) ViewIntact(offset int64, limit int, c *Cursor) (View, error) {
 	v := s.View(offset, limit)
 	if len(v.Bytes) == 0 {
@@ -307,7 +310,7 @@ func (s *Store) ViewIntact(offset int64, limit int, c *Cursor) (View, error) {
 			b := f.slice(c.to, end)
 			size := s.log.verify(b, c.to)
 			if isEndOfFile(b) && (size != int64(len(b)) || len(bytes.TrimLeft(b[blankSize:], "\x00")) > 0) {
-				size = 0 // it may be part of a body, and hide the rest of the segment
+				size = 0 // the marker may be part of a body, and would hide the rest of the segment
 			}
 			if c.to += size; size > 0 {
 				continue
@@ -330,8 +333,9 @@ func (s *Store) ViewIntact(offset int64, limit int, c *Cursor) (View, error) {
 	return View{}, errors.Join(ErrDamaged, err)
 }
 
-// MayDiffer explains a byte in which the log differs from a replica's. If the byte carries no message, it returns the offset
-// from which the logs must be equal again; otherwise it returns offset. The error matches ErrDamaged if this log is wrong.
+// MayDiffer checks whether the byte at offset may differ between this log and a replica's. If the byte is in a filler record or
+// in the padding after an end marker, it may, and until is the offset from which the logs must be equal again. Otherwise until
+// equals offset. The error matches ErrDamaged if this log is damaged at offset.
 func (s *Store) MayDiffer(offset int64) (until int64, _ error) {
 	f := s.log.find(offset)
 	if f == nil {

@@ -42,7 +42,7 @@ type dispatcher struct {
 	retryDelay   time.Duration
 	limit        func() int64 // returns the confirm offset
 	offset       atomic.Int64 // the log is dispatched up to here
-	partialLimit atomic.Int64 // the last limit before which no record could be dispatched; there is no work until it moves
+	partialLimit atomic.Int64 // the limit at which the last round dispatched nothing; dispatch idles until the limit moves
 	recoveredEnd int64        // end of the log at Open
 	storeTime    atomic.Int64 // store time of the last dispatched record
 
@@ -61,8 +61,9 @@ type dispatcher struct {
 	stallErr  atomic.Pointer[error] // why queues or index cannot be written
 }
 
-// roundLock is a mutex whose holder can turn waiters away. A round that cannot write holds the lock until it can.
-// The cleaner, which frees disk space, must not block on it, and nobody may once the broker stops.
+// roundLock is a mutex whose holder can make waiters give up. A dispatch round that cannot write holds the lock until the write
+// succeeds. The cleaner must not block on the lock meanwhile, because the round may need the disk space that the cleaner frees.
+// Once the broker is stopping, no caller may block on such a round.
 type roundLock struct {
 	held     chan struct{} // has one element while locked
 	reject   chan struct{} // a waiter that receives from it gives up
@@ -104,7 +105,7 @@ func (l *roundLock) lockUnlessBlocked() bool {
 	}
 }
 
-// rejectFor turns waiters away for the given time. It returns false once ctx is done.
+// rejectFor makes the waiters in lockUnlessBlocked give up, for the given time. It returns false once ctx is done.
 func (l *roundLock) rejectFor(ctx context.Context, pause time.Duration) bool {
 	over := time.After(pause)
 	for {
@@ -154,8 +155,8 @@ func (d *dispatcher) endRound(f *segment) {
 	d.mu.Unlock()
 }
 
-// continueRound dispatches the records from d.next on. It retries a failed step until ctx is done, and then returns the error.
-// It may be called again after that, since no step has an effect twice.
+// continueRound dispatches the records from d.next on. It retries a failed step until ctx is done, and then returns the error. It
+// may then be called again, because every step is idempotent.
 func (d *dispatcher) continueRound(ctx context.Context) (err error) {
 	limit := d.limit()
 	if d.offset.Load() >= limit { // an inline round has done the work while the caller waited for the lock
@@ -203,7 +204,8 @@ func (d *dispatcher) finishRound(ctx context.Context) error {
 	return nil
 }
 
-// endsInRecord reports whether the next record extends past limit. The confirm offset advances by bytes if a replica is Java's.
+// endsInRecord reports whether the next record extends past limit. That can happen with a Java replica, which acknowledges bytes
+// rather than whole records.
 func (d *dispatcher) endsInRecord(limit int64) (short bool) {
 	d.log.view(d.next, d.log.writeOffset.Load(), func(b []byte) {
 		_ = vfs.Guard(func() error { short = d.next+d.log.verify(b, d.next) > limit; return nil }) // false if it cannot be read
@@ -226,16 +228,16 @@ func (d *dispatcher) setTime(storeTime int64) {
 	d.storeTime.Store(storeTime)
 }
 
-// rewind follows a truncation of the log at end. The caller holds mu.
+// rewind moves the dispatch offset back after the log was truncated at end. The caller holds mu.
 func (d *dispatcher) rewind(end int64) {
 	d.offset.Store(min(d.offset.Load(), end))
 	d.partialLimit.Store(0)
 }
 
-// freshMillis is the age up to which dispatch trusts a record that this process has written.
+// freshMillis is the age (ms) up to which dispatch skips the verification of a record that this process has written.
 const freshMillis = 1000
 
-// dispatchRecords dispatches up to one round of records from b, which starts at d.next. It stops at a damaged one.
+// dispatchRecords dispatches up to one round of records from b, which starts at d.next. It stops at a damaged record.
 func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) error {
 	start, fresh := d.next, nowMillis()-freshMillis
 	for n := 0; n < roundMessages && len(b) >= blankSize && d.next-start < roundBytes; n++ {
@@ -316,7 +318,8 @@ func (d *dispatcher) dispatchRecord(ctx context.Context, m *protocol.Message) er
 	return nil
 }
 
-// dispatchFiller keeps the queue offset of a lost message from being used again, if the filler tells which one it was.
+// dispatchFiller adds a tombstone for the lost message that a filler record replaces, so that the message's queue offset is not
+// used again. It does nothing unless the filler names the next offset of a simple queue.
 func (d *dispatcher) dispatchFiller(ctx context.Context, m *protocol.Message) error {
 	q, u := d.queues.find(m.Topic, m.QueueID), unit{phys: m.PhysicalOffset, size: tombstoneSize, base: m.QueueOffset, count: 1}
 	if q == nil || q.kind.batch || !q.isNew(u) || u.base != q.pendingEnd() {
@@ -340,7 +343,7 @@ func (d *dispatcher) enqueue(ctx context.Context, m *protocol.Message, q *queue,
 	return nil
 }
 
-// makeUnit returns a record's queue unit and extension unit. ok is false if the record cannot have one.
+// makeUnit returns a record's queue unit and extension unit. ok is false if the record cannot have a unit.
 func (d *dispatcher) makeUnit(m *protocol.Message, q *queue, p *dispatchProps) (u unit, ext ExtUnit, ok bool) {
 	u = unit{
 		phys: m.PhysicalOffset, size: m.StoreSize, tags: d.tagsCode(m, p), time: m.StoreTimestamp,
@@ -456,8 +459,8 @@ func (d *dispatcher) tagsCode(m *protocol.Message, p *dispatchProps) int64 {
 // maxDispatchFailures is how often a queue or index write may fail before the store rejects appends.
 const maxDispatchFailures = 30
 
-// retry repeats do, a step that has failed with err and must not be skipped, until it succeeds or ctx is done.
-// During recovery it returns err, which fails Open. In an inline round it returns err too.
+// retry repeats do, a step that has failed with err and must not be skipped, until the step succeeds or ctx is done. Two cases
+// return err without a retry: recovery, where the error fails Open, and an inline round.
 func (d *dispatcher) retry(ctx context.Context, err error, do func() error) error {
 	if err == nil || d.recovering || d.inline {
 		return err
@@ -478,7 +481,7 @@ func (d *dispatcher) retry(ctx context.Context, err error, do func() error) erro
 	return nil
 }
 
-// deleteExpired deletes expired queue and index files. The cleaner cannot, because retry holds the lock.
+// deleteExpired deletes expired queue and index files. The cleaner cannot delete them while retry holds the dispatch lock.
 func (d *dispatcher) deleteExpired() {
 	start := d.log.minOffset()
 	var errs []error
@@ -494,7 +497,7 @@ func (d *dispatcher) deleteExpired() {
 	}
 }
 
-// touchRound touches everything that a round may read.
+// touchRound verifies that all of the log that a round may read is readable through the mapping; see segment.touch.
 func (d *dispatcher) touchRound(limit int64) error {
 	f := d.log.find(d.next)
 	if f == nil {

@@ -8,18 +8,19 @@ import (
 	"rmqbench/refbroker/internal/task"
 )
 
-// Deferred dispatch. Waking the dispatcher for one record costs several times as much as dispatching it, so a
-// record is dispatched at once only if its queue is watched. Other records are deferred: they wait for maxDeferral,
-// or for a later record that is due, since dispatch follows the log's order.
+// Deferred dispatch. Waking the dispatcher for one record costs several times as much as dispatching the record, so a record is
+// dispatched at once only if its queue is watched. Other records are deferred: they wait for maxDeferral, or for a later record
+// that is due, since dispatch follows the log's order.
 //
-// Readers do not notice. Every read makes its queue watched and waits for the queue's confirmed records. A queue stays
-// watched for watchRounds rounds that add to it, and then for as long as Options.IsAwaited reports a held request. A
-// new queue is watched for one round, because a request may have been held before it existed. A slave defers nothing.
+// Deferral hides no message from readers. Every read makes its queue watched and waits for the queue's confirmed records. A
+// queue stays watched for watchRounds rounds that add units to the queue, and then for as long as Options.IsAwaited reports a
+// held request. A new queue is watched for one round, because a request may have been held before the queue existed. A slave
+// defers nothing.
 //
-// Inline dispatch. At everyday rates the dispatcher sleeps between any two records of a watched queue. So an appender may
-// offer to dispatch its record itself, after it has responded to its client. The record is deferred until then, and if
-// the appender is held up, the end of the deferral wakes the dispatcher as usual. The offer is accepted only if no other
-// watched record waits: requests that arrive together show that the appender is busy, and more work would delay them.
+// Inline dispatch. At everyday rates the dispatcher sleeps between any two records of a watched queue. So an appender may offer
+// to dispatch its record itself, after it has responded to its client. The record is deferred until then, and if the appender
+// is delayed, the end of the deferral wakes the dispatcher as usual. The offer is accepted only if no other watched record
+// waits: requests that arrive together show that the appender is busy, and more work would delay those requests.
 const (
 	maxDeferral = 10 * time.Millisecond
 	watchRounds = 128
@@ -27,15 +28,15 @@ const (
 	// maxInlineBytes bounds the work of an inline round, for which the appender's next request has to wait.
 	maxInlineBytes = 32 << 10
 
-	// maxCatchUpWait limits a reader's wait. The dispatcher may be stuck in the disk, or in a callback that needs a
-	// lock of the reader.
+	// maxCatchUpWait limits a reader's wait. The dispatcher may be blocked in disk I/O, or in a callback that needs a lock that
+	// the reader holds.
 	maxCatchUpWait = 100 * time.Millisecond
 )
 
 // dispatchSchedule is the state that decides when the dispatcher runs. Its offsets may lie past the end of the log,
 // after a failed write or a truncation; that only causes rounds which could have been deferred.
 type dispatchSchedule struct {
-	running     context.Context // of run; set before the first append
+	running     context.Context // the context of run; set before the first append
 	wakeup      task.Signal
 	dueOffset   atomic.Int64 // the log before it is dispatched without delay
 	deferredEnd atomic.Int64 // end of the last deferred record
@@ -43,8 +44,9 @@ type dispatchSchedule struct {
 	timer       *time.Timer  // ends a deferral; guarded by the append lock
 	timerSet    atomic.Bool
 
-	// keepsUp is set whenever run has done all that is due, and cleared when a reader has waited in vain. Readers wait
-	// only while it is set, so a stalled or overloaded dispatcher delays them once.
+	// keepsUp is set whenever run has dispatched everything that is due, and cleared when a reader's wait has timed out.
+	// Readers wait only while keepsUp is set, so a stalled or overloaded dispatcher delays readers only until the first
+	// timeout.
 	keepsUp  atomic.Bool
 	roundEnd atomic.Pointer[chan struct{}] // closed at the end of the next round; nil if no reader waits
 }
@@ -58,7 +60,7 @@ func (d *dispatcher) run(ctx context.Context) {
 	}
 }
 
-// checkDue is isDue for run, which is about to sleep if there is no work.
+// checkDue is the isDue that run calls before it sleeps. It also sets keepsUp if nothing is due.
 func (d *dispatcher) checkDue() bool {
 	due := d.isDue()
 	if !due && !d.keepsUp.Load() {
@@ -78,7 +80,7 @@ func (d *dispatcher) wakeIfDue() {
 	}
 }
 
-// makeDue has the log before end dispatched as soon as the limit allows.
+// makeDue requests that the log before end be dispatched as soon as the limit allows.
 func (d *dispatcher) makeDue(end int64) {
 	for due := d.dueOffset.Load(); due < end && !d.dueOffset.CompareAndSwap(due, end); {
 		due = d.dueOffset.Load()
@@ -86,13 +88,13 @@ func (d *dispatcher) makeDue(end int64) {
 	d.wakeIfDue()
 }
 
-// schedule makes q's records before end due, or defers them. The caller holds the append lock, and has not written
-// them yet. q is nil if they go to several queues. offered says that the appender can dispatch them, and the result is
-// whether it has to.
+// schedule makes q's records before end due, or defers them. The caller holds the append lock, and has not written the records
+// yet. q is nil if the records go to several queues. offered means that the appender can dispatch the records itself, and the
+// result reports whether the appender must do so.
 func (d *dispatcher) schedule(q *queue, end int64, offered bool) (inline bool) {
 	if q != nil {
 		q.stagedEnd.Store(end)
-		if q.watched.Load() == 0 { // a later watch sees end
+		if q.watched.Load() == 0 { // a later call of watch returns end
 			d.deferUntilTimer(end)
 			return false
 		}
@@ -103,7 +105,7 @@ func (d *dispatcher) schedule(q *queue, end int64, offered bool) (inline bool) {
 		return true
 	}
 	if d.dueOffset.Load() < end {
-		d.dueOffset.Store(end) // others store only earlier records' offsets
+		d.dueOffset.Store(end) // a concurrent makeDue stores only the offsets of earlier records
 	}
 	return false
 }
@@ -171,7 +173,8 @@ func (d *dispatcher) countWatchedRound(q *queue) {
 	}
 }
 
-// findForRead returns a queue, or nil, once it has all its confirmed records, and so every acknowledged message.
+// findForRead returns a queue, or nil. It first waits until the queue has all its confirmed records, which include every
+// acknowledged message. The wait is limited to maxCatchUpWait, and is skipped if the dispatcher does not keep up.
 func (s *Store) findForRead(topic string, id int32) *queue {
 	q := s.queues.find(topic, id)
 	if q != nil {
@@ -198,7 +201,7 @@ func (d *dispatcher) catchUp(end int64) {
 		case <-ended:
 		case <-timeout.C:
 			d.keepsUp.Store(false)
-			d.wakeup.Notify() // if it has just gone to sleep, it sets keepsUp again
+			d.wakeup.Notify() // if the dispatcher has just gone to sleep, it wakes and sets keepsUp again
 			return
 		}
 	}
@@ -216,6 +219,6 @@ func (d *dispatcher) nextRoundEnd() <-chan struct{} {
 // releaseReaders makes the readers in catchUp check their condition again.
 func (d *dispatcher) releaseReaders() {
 	if d.roundEnd.Load() != nil {
-		close(*d.roundEnd.Swap(nil)) // only the holder of mu takes it
+		close(*d.roundEnd.Swap(nil)) // only the holder of mu removes the channel
 	}
 }

@@ -15,10 +15,10 @@ import (
 
 // flusher makes the commit log durable (Java: GroupCommitService and FlushRealTimeService).
 //
-// SYNC_FLUSH is a group commit: one fdatasync runs at a time, and everything appended meanwhile shares the next
-// one. Waiters are completed between two syncs. That idles the disk for a few percent of the time, but lets
-// their next messages join the next sync, which raises throughput. ASYNC_FLUSH checks every
-// flushIntervalCommitLog whether enough pages are dirty.
+// SYNC_FLUSH is a group commit: one fdatasync runs at a time, and everything appended meanwhile shares the next one. Waiters are
+// completed between two syncs. Completing them there idles the disk for a few percent of the time, but lets the producers' next
+// messages join the next sync, which raises throughput. ASYNC_FLUSH checks every flushIntervalCommitLog whether enough pages are
+// dirty.
 //
 // A failed sync is final, because the kernel may have dropped the dirty pages. The store rejects further
 // appends, and waiters get FLUSH_DISK_TIMEOUT.
@@ -221,7 +221,7 @@ func (s *Store) flushQueues(full bool) {
 		return
 	}
 	if s.fatalErr.Load() != nil {
-		return // a concurrent sync has failed, so the success of these proves nothing
+		return // a concurrent sync has failed, so the success of the syncs above proves nothing
 	}
 	s.checkpoint.update(func(t *checkpointData) {
 		t.queueTime, t.queueOffset = storeTime, dispatched
@@ -231,13 +231,12 @@ func (s *Store) flushQueues(full bool) {
 	})
 }
 
-// After a failed fsync the page cache still shows the lost data as clean pages, and the next fsync succeeds,
-// even in another process. The store therefore appends the error to the abort file, on a line after the process
-// ID. The next Open finds it and drops the store's cached pages. Java only checks whether the abort file
-// exists.
+// After a failed fsync the page cache still shows the lost data as clean pages, and the next fsync succeeds, even in another
+// process. The store therefore appends the error to the abort file, on a line after the process ID. The next Open finds that line
+// and drops the store's cached pages. Java only checks whether the abort file exists.
 
-// recordFlushFailure writes the reason to the abort file without syncing it. If that page is lost too, the
-// machine has gone down, and the stale cache with it.
+// recordFlushFailure writes the reason to the abort file without syncing it. A sync is not needed: the page is lost only if the
+// machine goes down, which also clears the stale page cache.
 func (s *Store) recordFlushFailure(reason error) {
 	f, err := s.fs.Create(s.path("abort"))
 	if err == nil {
@@ -300,8 +299,8 @@ func dropCache(fsys vfs.FS, path string) error {
 // ErrFailed is wrapped by FatalError.
 var ErrFailed = errors.New("the store is read-only after a failed flush")
 
-// fail handles a failed sync. Unflushed data can no longer be made durable, so the store rejects all further
-// appends and fails those that wait for a flush.
+// fail handles a failed sync. Unflushed data can no longer be made durable, so the store rejects all further appends and fails
+// the appends that wait for a flush.
 func (s *Store) fail(err error) {
 	err = fmt.Errorf("%w: %w", ErrFailed, err)
 	if s.fatalErr.CompareAndSwap(nil, &err) {

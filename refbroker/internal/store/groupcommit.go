@@ -162,7 +162,7 @@ func (l *commitLog) fitsLastBatch(n int64) bool {
 	return !g.closed && len(g.buf)+int(n) <= maxBatchBytes
 }
 
-// batchFor returns the batch for the next n bytes, a new one if they do not fit the last.
+// batchFor returns the batch for the next n bytes: the last batch if the bytes fit, or else a new batch.
 func (l *commitLog) batchFor(f *segment, n int64, began time.Time) *writeBatch {
 	if l.fitsLastBatch(n) {
 		return l.pending[len(l.pending)-1]

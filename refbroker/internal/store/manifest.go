@@ -12,24 +12,24 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// manifestFile lists the consume queue files, so that recovery notices deleted and damaged ones. They would
-// look like a shorter or an expired queue, or like messages with other tags: consumers would skip messages, and a master
-// would assign offsets again. Java has no counterpart.
+// manifestFile lists the consume queue files, so that recovery notices deleted and damaged files. Without the manifest, such
+// files would look like a shorter or an expired queue, or like messages with other tags: consumers would skip messages, and a
+// master would assign offsets again. Java has no counterpart.
 //
-// The manifest is written before the checkpoint's queueOffset advances. A listed file must therefore exist as long as
-// its first record is in the log and before that offset: truncation lowers the offset first, and expiry removes the
-// record first. Only DeleteTopic has to invalidate the manifest. It is written again after units have been
-// removed; a crash before that makes recovery rebuild their file needlessly.
+// The manifest is written before the checkpoint's queueOffset advances. A listed file must therefore exist as long as its
+// first record is in the log and before that offset: truncation lowers the offset first, and expiry removes the record first.
+// Only DeleteTopic has to invalidate the manifest. The manifest is also rewritten after units have been removed. A crash
+// before the rewrite only makes recovery rebuild the affected file needlessly.
 const manifestFile = "consumeQueueManifest"
 
 // manifestEntry is one file of a queue.
 type manifestEntry struct {
 	Topic       string `json:"topic"`
 	Queue       int32  `json:"queueId"`
-	Base        int64  `json:"file"`        // its name
-	FirstRecord int64  `json:"firstRecord"` // physical offset of the first that has not expired
-	Units       int64  `json:"units"`       // how many of its units the checkpoint covers
-	CRC         uint32 `json:"crc"`         // CRC-32 of those
+	Base        int64  `json:"file"`        // byte offset that names the file
+	FirstRecord int64  `json:"firstRecord"` // physical offset of the file's first unexpired record
+	Units       int64  `json:"units"`       // how many of the file's units the checkpoint covers
+	CRC         uint32 `json:"crc"`         // CRC-32 of the covered units
 }
 
 type manifest struct {
@@ -67,7 +67,8 @@ func (s *Store) writeManifest(before int64) error {
 	return nil
 }
 
-// refreshManifest makes the manifest list what the checkpoint covers, after recovery or a truncation has lowered that.
+// refreshManifest rewrites the manifest after recovery or a truncation has lowered the checkpoint's queueOffset, so that the
+// manifest lists only what the checkpoint covers.
 func (s *Store) refreshManifest() {
 	if len(s.manifest) > 0 {
 		s.logRetryable(s.writeManifest(s.checkpoint.current().queueOffset))
@@ -84,7 +85,8 @@ func (q *queue) countBefore(phys int64) (int64, error) {
 	return n, err
 }
 
-// summarize returns the manifest's entry for the units of f before end. It reads only those that it has not read before.
+// summarize returns the manifest's entry for the units of f before end. It reads only the units that the file's cached
+// summary does not cover.
 func (q *queue) summarize(f *cqFile, end int64) (e manifestEntry, err error) {
 	first := f.base / q.unitSize
 	units := min(max(end-first, 0), q.unitsPerFile())
@@ -132,8 +134,8 @@ func (q *queue) firstRecordIn(f *cqFile) (int64, error) {
 	return u.phys, err
 }
 
-// invalidateManifest deletes the manifest if it lists a topic, which works on a full disk too. The next full flush
-// writes a new one. The caller holds flushMu.
+// invalidateManifest deletes the manifest if the manifest lists a topic. Unlike rewriting, deleting also works on a full
+// disk. The next full flush writes a new manifest. The caller holds flushMu.
 func (s *Store) invalidateManifest(topic string) error {
 	if !slices.ContainsFunc(s.manifest, func(e manifestEntry) bool { return e.Topic == topic }) {
 		return nil
@@ -147,9 +149,9 @@ func (s *Store) invalidateManifest(topic string) error {
 	return s.fs.SyncDir(s.cfg.StorePathRootDir)
 }
 
-// checkManifest returns the physical offset from which the log must be dispatched again to restore the deleted
-// files of the manifest, or math.MaxInt64. It empties the queues that have lost their first file, and marks those whose files
-// do not match their checksums as damaged.
+// checkManifest returns the physical offset from which the log must be dispatched again to restore the deleted files of the
+// manifest, or math.MaxInt64. It empties the queues that have lost their first file, and marks the queues whose files do not
+// match their checksums as damaged.
 func (r *recovery) checkManifest() (int64, error) {
 	s, from := r.s, int64(math.MaxInt64)
 	err := jsonfile.Load(s.fs, s.logger, s.path(manifestFile), func(m *manifest) { s.manifest = m.Files })
@@ -192,7 +194,8 @@ func (r *recovery) checkManifest() (int64, error) {
 	return from, nil
 }
 
-// verifyFile marks the queue as damaged from the start of a file on, unless that has the checksum of its entry.
+// verifyFile compares a file with the checksum in its manifest entry. If they differ, it marks the queue as damaged from the
+// start of that file on.
 func (q *queue) verifyFile(e manifestEntry) error {
 	first := e.Base / q.unitSize
 	crc, err := q.checksum(0, first, first+min(e.Units, q.unitsPerFile()))

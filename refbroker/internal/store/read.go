@@ -127,8 +127,8 @@ func (g *getter) readUnits(n, stop int64) {
 // warmUnits is how many records warmRecords handles at once.
 const warmUnits = 16
 
-// warmRecords brings the headers and properties of some units' records into the CPU's cache. A filter that reads many
-// records mostly waits for memory, and here these waits overlap.
+// warmRecords brings the headers and properties of some units' records into the CPU's cache. A filter that reads many records
+// mostly waits for memory, and loading several records together lets these waits overlap.
 func (g *getter) warmRecords(units []byte) {
 	const line = 64 // of the CPU's cache
 	f := g.segment
@@ -211,7 +211,7 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 		return true
 	}
 	var record []byte
-	if f != nil && g.touchRecord(f, u) == nil { // Repair reports why the disk cannot read it
+	if f != nil && g.touchRecord(f, u) == nil { // Repair reports the cause of a read error
 		record = g.cq.checkedRecord(f, u, n, g.end)
 	}
 	if record == nil {
@@ -227,7 +227,8 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 	return true
 }
 
-// stall ends the Get before a message that cannot be read yet, so that the consumer tries it again. It returns false.
+// stall ends the Get before a message that cannot be read yet, so that the consumer requests that message again. It returns
+// false.
 func (g *getter) stall() bool {
 	if g.res.Next == g.query.Offset && g.res.Messages == 0 {
 		g.res.Status = OffsetFoundNull
@@ -304,8 +305,8 @@ func (g *getter) isBatchFull(u *unit) bool {
 		int64(res.Bytes)+int64(u.size) > min(allowed, bytes)
 }
 
-// checkedRecord returns the record in f that unit number n points to, or nil unless that ends by end, is intact, and belongs at
-// that place of the queue. Units have no checksum of their own.
+// checkedRecord returns the record in f that unit number n points to. It returns nil unless the record ends at or before end, is
+// intact, and belongs at that position of the queue. The check is needed because units have no checksum of their own.
 func (q *queue) checkedRecord(f *segment, u *unit, n, end int64) []byte {
 	if !u.valid() || u.end() > min(end, f.end()) {
 		return nil
@@ -323,7 +324,8 @@ func (q *queue) checkedRecord(f *segment, u *unit, n, end int64) []byte {
 	return b
 }
 
-// isBetweenNeighbors tells a unit whose record has an unexpected queue offset (see checkMisplaced) from a damaged one.
+// isBetweenNeighbors reports whether the record of unit n lies between the records of the previous and the next unit. This
+// distinguishes a unit whose record has an unexpected queue offset (see checkMisplaced) from a damaged unit.
 func (q *queue) isBetweenNeighbors(u *unit, n int64) bool {
 	before, errBefore := q.unit(n - 1)
 	after, errAfter := q.unit(n + 1)
@@ -377,8 +379,8 @@ func startsRecord(b []byte, at int64) bool {
 // residentTail is how much of the end of the log is assumed to be cached.
 const residentTail = 64 << 20
 
-// prefetch loads a possibly uncached range before it is touched. Page faults would load it too, but they block
-// the thread instead of the goroutine, and at the next garbage collection the whole process.
+// prefetch loads a possibly uncached range before it is touched. Page faults would load the range too, but a page fault blocks
+// the thread instead of only the goroutine, and stalls the whole process at the next garbage collection.
 func (s *Store) prefetch(f *segment, from, to int64) {
 	if from >= s.endAtOpen && s.log.writeOffset.Load()-from <= residentTail {
 		return
@@ -391,7 +393,7 @@ func (s *Store) prefetch(f *segment, from, to int64) {
 // readAhead is how much is touched at once during sequential reads.
 const readAhead = 64 << 10
 
-// touchRecord touches a unit's record, unless an earlier one had the same pages.
+// touchRecord verifies that a unit's record is readable (see segment.touch), unless an earlier record has covered the same pages.
 func (g *getter) touchRecord(f *segment, u *unit) error {
 	if u.phys >= g.touchedFrom && u.end() <= g.touchedTo {
 		return nil
@@ -407,8 +409,8 @@ func (g *getter) touchRecord(f *segment, u *unit) error {
 	return nil
 }
 
-// prefetchFrom prefetches a unit's record and some of what follows. A system call for each record would double the cost
-// of a Get. So if its first record is hot and in the page cache, the younger ones are assumed to be too.
+// prefetchFrom prefetches a unit's record and some of what follows. A system call for each record would double the cost of a Get.
+// So if the first record of a Get is hot and in the page cache, the newer records are assumed to be cached too.
 func (g *getter) prefetchFrom(f *segment, u *unit) {
 	age := g.end - u.phys
 	if g.loadedTo == 0 && u.phys >= g.s.endAtOpen && age <= g.s.hotBytes && (age <= residentTail || isResident(f, u.phys)) {
@@ -432,10 +434,9 @@ type residencySample struct {
 	evicted []bool
 }
 
-// IsCold reports whether reading a physical offset probably hits the disk: it is farther from the end than
-// accessMessageInMemoryHotRatio allows and, with coldDataScanEnable, was not in the page cache at the last
-// sample. A fresh sample would be useless, because read-ahead makes the next messages of a sequential reader
-// always look cached.
+// IsCold reports whether reading a physical offset probably hits the disk: the offset is farther from the end than
+// accessMessageInMemoryHotRatio allows and, with coldDataScanEnable, was not in the page cache at the last sample. A fresh sample
+// would be useless, because read-ahead makes the next messages of a sequential reader always look cached.
 func (s *Store) IsCold(phys int64) bool {
 	cfg := s.settings()
 	if s.log.writeOffset.Load()-phys <= s.hotBytes {

@@ -71,7 +71,7 @@ func (s *Store) ConsumeQueueUnit(topic string, queue int32, offset int64) (phys 
 type Unit struct {
 	Phys   int64 // physical offset of the record
 	Size   int32
-	Tags   int64    // tags code; if the extension is lost, its address
+	Tags   int64    // tags code, or the extension's address if the extension is lost
 	Offset int64    // queue offset of the first message
 	Count  int32    // messages
 	Ext    *ExtUnit // valid during the call; nil if there is none
@@ -165,9 +165,9 @@ func (s *Store) OffsetByTime(topic string, queue int32, ms int64, upper bool) in
 	return n
 }
 
-// Lookup calls f with the record at an offset of the log, a view that is valid
-// during the call. ErrNotFound means that there is no record, or that it is lost. After any other error, such as
-// ErrDamaged, the caller should try again. The offset must come from the store itself; use LookupUntrusted for one from a client.
+// Lookup calls f with the record at an offset of the log, a view that is valid during the call. ErrNotFound means that there is
+// no record, or that it is lost. After any other error, such as ErrDamaged, the caller should try again. The offset must come
+// from the store itself; use LookupUntrusted for an offset from a client.
 func (s *Store) Lookup(phys int64, f func(record []byte) error) error {
 	return s.lookup(phys, s.ConfirmOffset(), true, f)
 }
@@ -178,10 +178,10 @@ func (s *Store) LookupUnconfirmed(phys int64, f func(record []byte) error) error
 	return s.lookup(phys, s.log.writeOffset.Load(), true, f)
 }
 
-// LookupUntrusted is Lookup for an offset that a client supplied. A message body can be laid
-// out as a record, with valid checksums, so the bytes at the offset prove nothing: it returns
-// ErrNotFound unless a record was appended there. It finds half messages before they are
-// confirmed, because their producers may already end them and consumers never see them.
+// LookupUntrusted is Lookup for an offset that a client supplied. A message body can be laid out as a record, with valid
+// checksums, so the bytes at the offset prove nothing. LookupUntrusted therefore returns ErrNotFound unless a record was appended
+// there. It finds half messages before they are confirmed, because their producers may already commit or roll back the
+// transaction, and consumers never see half messages.
 func (s *Store) LookupUntrusted(phys int64, f func(record []byte) error) error {
 	return s.lookup(phys, s.log.writeOffset.Load(), false, func(record []byte) error {
 		var m protocol.Message
@@ -253,7 +253,8 @@ func (s *Store) verifyUndispatched(m *protocol.Message) error {
 	return nil
 }
 
-// lookup examines the log if it finds no record at a trusted offset. A client must not be able to cause that much work.
+// lookup implements the Lookup methods. If no valid record is at a trusted offset, lookup walks the segment to check for damage.
+// It skips the walk for untrusted offsets, because a client must not be able to cause that much work.
 func (s *Store) lookup(phys, end int64, trusted bool, found func(record []byte) error) error {
 	f := s.log.find(phys)
 	if f == nil {
@@ -276,7 +277,7 @@ func (s *Store) lookup(phys, end int64, trusted bool, found func(record []byte) 
 		if err != nil {
 			return err
 		}
-		if around.from == phys && around.to <= end { // it has just been repaired
+		if around.from == phys && around.to <= end { // the record has just been repaired
 			size = around.to - phys
 		}
 	}
@@ -326,7 +327,7 @@ func hasTopicAndKey(record []byte, topic, key string) bool {
 
 // Stats returns a snapshot of the store's offsets and counters.
 func (s *Store) Stats() Stats {
-	s.dispatcher.catchUp(s.dispatcher.deferredEnd.Load()) // a deferral is no lag
+	s.dispatcher.catchUp(s.dispatcher.deferredEnd.Load()) // deferred records must not count as lag
 	st := Stats{
 		CommitLogMin: s.log.minOffset(), CommitLogMax: s.log.writeOffset.Load(), Flushed: s.log.flushed.Load(),
 		Confirmed: s.ConfirmOffset(), Dispatched: s.dispatcher.offset.Load(), Flushes: s.flusher.count.Load(),

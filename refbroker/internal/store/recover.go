@@ -20,11 +20,11 @@ import (
 // recovery finds the end of the log and makes the consume queues and the index consistent with it (Java:
 // CommitLog.recoverNormally and recoverAbnormally).
 //
-// After a clean shutdown it starts in the last segment that the queues refer to, and dispatches only the
-// records they lack. After a crash it starts in the last segment that begins within the checkpoint's durable
-// range, or where the index ends if that is earlier, and dispatches everything; queues and index skip
-// duplicates. The log ends at the first torn record. What follows is deleted or zeroed, so that a later
-// crash cannot bring it back. A damaged record is left to Repair, and dispatch stops before it; see endOfDamage.
+// After a clean shutdown, recovery starts in the last segment that the queues refer to, and dispatches only the records they
+// lack. After a crash, recovery starts in the last segment that begins within the checkpoint's durable range, or where the index
+// ends if that is earlier, and dispatches everything; queues and index skip duplicates. The log ends at the first torn record.
+// What follows is deleted or zeroed, so that a later crash cannot bring those bytes back. A damaged record is left to Repair, and
+// dispatch stops before that record; see endOfDamage.
 type recovery struct {
 	s                *Store
 	clean            bool
@@ -36,7 +36,7 @@ type recovery struct {
 	dispatchFrom     int64          // earlier records are not dispatched
 	rebuildFrom      int64          // a queue or the index has lost the entries of records from here on
 	last             int64          // start of the last record
-	time             int64          // its store time
+	time             int64          // store time of the last record
 	records          int64
 	touched          int64 // the log is known to be readable up to here
 	confirmed        int64 // records that end after this offset are not dispatched
@@ -52,7 +52,7 @@ func (s *Store) recover(clean bool) error {
 	s.checkpoint.update(func(t *checkpointData) { t.logStart = s.log.minOffset() })
 	if len(files) == 0 {
 		s.checkpoint.update(func(t *checkpointData) { t.logTime, t.queueTime, t.logOffset, t.queueOffset = 0, 0, 0, 0 })
-		return s.checkpoint.write() // a new log must not inherit the lost one's checkpoint
+		return s.checkpoint.write() // a new log must not inherit the lost log's checkpoint
 	}
 	began := time.Now()
 	trusted, first, err := r.prepare()
@@ -84,12 +84,13 @@ func (s *Store) recover(clean bool) error {
 	return nil
 }
 
-// dropUnits removes, after a crash, the units of all records at or after a physical offset, so that they are
-// rebuilt. Units past the checkpoint may be torn, and after a failed sync even a readable one may never reach
-// the disk. Checkpointed units must stay, because another crash would lose them.
+// dropUnits removes, after a crash, the units of all records at or after a physical offset, so that they are rebuilt. Units past
+// the checkpoint may be torn, and after a failed sync even a readable unit may never reach the disk. Checkpointed units must
+// stay, because another crash would lose them.
 //
-// It also removes last units that point to no record. A power loss can bring back half of a truncated unit, but the record may
-// be damaged instead. So it returns the physical offset from which the log must be dispatched again.
+// dropUnits also removes the units at the end of a queue that point to no record. Such a unit may be half of a truncated unit
+// that a power loss has brought back, but it may also be a correct unit whose record is damaged. dropUnits therefore returns the
+// physical offset from which the log must be dispatched again.
 func (r *recovery) dropUnits(phys int64) (from int64, err error) {
 	if from = phys; r.clean {
 		return from, nil
@@ -166,8 +167,8 @@ func (s *Store) checkCheckpoint() error {
 	return s.checkpoint.write()
 }
 
-// chooseStart returns the segment before which the queues are trusted, and the segment to start in. The latter
-// is earlier if queues or index need earlier records.
+// chooseStart returns two segments. The queues are trusted for the log before the segment trusted, and the scan starts in the
+// segment first. The scan starts earlier than trusted if the queues or the index need earlier records.
 func (r *recovery) chooseStart(queueEnd, needed int64) (trusted, first *segment) {
 	files := *r.s.log.files.Load()
 	i := len(files) - 1
@@ -250,7 +251,7 @@ func (r *recovery) scanFile(f *segment) error {
 	}
 }
 
-// skipDamage passes over the invalid bytes at r.at, unless they are the end of the log. It reports whether it did.
+// skipDamage passes over the invalid bytes at r.at, unless they mark the end of the log. It reports whether it skipped them.
 func (r *recovery) skipDamage(f *segment) bool {
 	to := r.endOfDamage(f)
 	if to == r.at {
@@ -269,9 +270,10 @@ func (r *recovery) skipDamage(f *segment) bool {
 
 // endOfDamage returns where the log continues after the invalid bytes at r.at, or r.at if they are a torn write.
 //
-// What the checkpoint shows to have been durable is never torn. Later bytes may have been acknowledged too. A write is torn if a
-// sector of it has not reached the disk, and that reads as zeros. Bytes without such a sector are damaged if they have the
-// lengths of a record, or if a younger record follows them. An older one is left over from a truncation by Java.
+// Bytes that the checkpoint shows to be durable are never torn. Later bytes may have been acknowledged too, so they are examined.
+// A write is torn if one of its sectors has not reached the disk; such a sector reads as zeros. Invalid bytes without such a
+// sector count as damage if they have the lengths of a record, or if a newer record follows them. If an older record follows,
+// that record is left over from a truncation by Java, and the log ends at r.at.
 func (r *recovery) endOfDamage(f *segment) int64 {
 	l := r.s.log
 	if durable := r.checkpoint.logOffset; r.at < durable {
@@ -343,10 +345,10 @@ func (r *recovery) decode(b []byte, m *protocol.Message) int {
 	return size
 }
 
-// hasUnwrittenSector reports whether zeros in a record's topic or properties, which the body CRC does not
-// cover, are data that never reached the disk. Append gives such records a whole-record checksum. In a record
-// from another broker, zeros count as unwritten if they are at a sector boundary or at the end, unless the
-// record is known to be durable and another one follows it.
+// hasUnwrittenSector reports whether zeros in a record's topic or properties, which the body CRC does not cover, are data that
+// never reached the disk. Append gives such records a whole-record checksum. In a record from another broker, zeros count as
+// unwritten if they are at a sector boundary or at the end, unless the record is known to be durable and another record follows
+// it.
 func (r *recovery) hasUnwrittenSector(record, after []byte, m *protocol.Message) bool {
 	if crc := protocol.VerifyMessageCRC(record); crc == protocol.CRCValid || crc == protocol.CRCInvalid {
 		return crc == protocol.CRCInvalid
@@ -522,8 +524,8 @@ func (r *recovery) queuesGone() bool {
 	return errors.Is(err, fs.ErrNotExist) || len(r.s.queues.all()) == 0
 }
 
-// replayFrom makes the next recovery replay the log from an offset, in case this one's work does not become
-// durable. The checkpoint's entries for the log itself stay valid.
+// replayFrom makes the next recovery replay the log from an offset, in case the current recovery's work does not become durable.
+// The checkpoint's entries for the log itself stay valid.
 func (r *recovery) replayFrom(from int64) error {
 	r.replayMarked = true
 	from -= from % r.s.log.fileSize
@@ -570,8 +572,8 @@ func (r *recovery) touchRecord(f *segment) error {
 	return f.touch(from, r.touched)
 }
 
-// progress logs once a second how far Open has come, so a fast Open logs nothing. The workers call it; it has
-// no goroutine.
+// progress logs once a second how far Open has come, so a fast Open logs nothing. It has no goroutine of its own: the recovery
+// workers log when they report their progress.
 type progress struct {
 	logger     *slog.Logger
 	lastLogged atomic.Int64 // ns since began
@@ -582,8 +584,8 @@ type progress struct {
 	stop       <-chan struct{} // Options.Stop
 }
 
-// checkStopped returns ErrStopped if Open must abort. It is called only at points where aborting is no worse
-// than a kill, from which the next Open recovers.
+// checkStopped returns ErrStopped if Open must abort. It is called only where the next Open can recover from an abort, as it
+// would from a killed process.
 func (p *progress) checkStopped() error {
 	if task.Stopped(p.stop) {
 		return ErrStopped

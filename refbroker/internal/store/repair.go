@@ -15,9 +15,9 @@ import (
 )
 
 // Repairing the log, after "Protocol-Aware Recovery for Consensus-Based Storage" (Alagappan et al., FAST 2018). A damaged range
-// is never truncated. It is overwritten with the same range of a replica's log, so no offset changes. The store gives a range up
-// only when every replica has responded that it has no intact copy. It then saves the bytes in the directory cut, and writes
-// filler records in their place, so that the log is valid again for every reader, Java included.
+// is never truncated. The range is overwritten with the same range of a replica's log, so no offset changes. The store abandons a
+// range only when every replica has responded that it has no intact copy. The store then saves the bytes in the directory "cut",
+// and writes filler records in their place, so that the log is valid again for every reader, Java included.
 
 // Records are consecutive intact records of one segment. An end marker comes without the padding after it.
 type Records struct {
@@ -25,18 +25,18 @@ type Records struct {
 	Bytes  []byte
 }
 
-// Replica reads the log of another replica, as Store.ReadIntact does. It must return nothing from the part in which that log
-// may have diverged from this one. An error means that the replica has not responded.
+// Replica reads the log of another replica, as Store.ReadIntact does. It must not return records from the part where the
+// replica's log may have diverged from the local log. An error means that the replica has not responded.
 type Replica func(ctx context.Context, from, to int64) (Records, error)
 
-// FindReplicas returns the other replicas of the log. An error means that there may be more.
+// FindReplicas returns the other replicas of the log. An error means that the list may be incomplete.
 type FindReplicas func(ctx context.Context) ([]Replica, error)
 
-// maxRecordsBytes is the size of Records from which ReadIntact adds no further record.
+// maxRecordsBytes limits the result of ReadIntact, which adds no further record once the result has reached this size.
 const maxRecordsBytes = 1 << 20
 
-// ReadIntact returns the first intact records that start between two physical offsets, inclusive, or none. They are in the
-// segment of from, which should be a record boundary.
+// ReadIntact returns the first run of consecutive intact records that start between the physical offsets from and to, inclusive.
+// The result may be empty. All records are in the segment that contains from, which should be a record boundary.
 func (s *Store) ReadIntact(from, to int64) (found Records, _ error) {
 	end := s.log.writeOffset.Load()
 	f := s.log.find(from)
@@ -66,8 +66,8 @@ func (s *Store) ReadIntact(from, to int64) (found Records, _ error) {
 	return found, err
 }
 
-// Repair examines the places at which damage was reported, and repairs the log from its replicas and the consume queues from
-// the log. An error says what remains damaged; the next call tries that again. Calls must not overlap.
+// Repair examines the places at which damage was reported, and repairs the log from its replicas and the consume queues from the
+// log. An error says what remains damaged; the next call retries those repairs. Calls must not overlap.
 func (s *Store) Repair(ctx context.Context, find FindReplicas) error {
 	offsets, units := s.damage.take()
 	r := &repair{Store: s, ctx: ctx, find: find}
@@ -89,8 +89,8 @@ func (s *Store) Repair(ctx context.Context, find FindReplicas) error {
 	return cmp.Or(errs...)
 }
 
-// Extend appends the records that a replica has after the end of this log, provided that it has the same last record. The store
-// must be a slave that has no master.
+// Extend appends the records that a replica has after the end of this log, provided that the replica also has this log's last
+// record. The store must be a slave that has no master.
 func (s *Store) Extend(ctx context.Context, replica Replica) error {
 	began := s.log.writeOffset.Load()
 	for {
@@ -142,8 +142,8 @@ func (s *Store) lastRecord(end int64) ([]byte, error) {
 type repair struct {
 	*Store
 	ctx      context.Context
-	find     FindReplicas // nil once it has been called
-	replicas []Replica    // those that have not failed
+	find     FindReplicas // nil after the first call
+	replicas []Replica    // the replicas that have not failed
 	absent   error        // why some replica cannot be asked, or nil
 
 	truncations int64 // Store.truncations when the current range was found
@@ -158,7 +158,7 @@ func (r *repair) unrepairedBytes() (n int64) {
 	return n
 }
 
-// repairLogAt repairs the damage at a physical offset, if there is any, and that before it in its segment.
+// repairLogAt repairs any damage at a physical offset, and any damage that examine passes on its way there in the same segment.
 func (r *repair) repairLogAt(offset int64) error {
 	r.cleaner.mu.Lock()
 	r.truncations = r.Store.truncations
@@ -175,7 +175,7 @@ func (r *repair) repairLogAt(offset int64) error {
 	r.repaired = span{}
 	errs := []error{err}
 	for _, part := range damaged {
-		if part.from > r.repaired.from && part.from < r.repaired.to { // it began after an imitated record
+		if part.from > r.repaired.from && part.from < r.repaired.to { // the range began after an imitated record
 			return r.repairLogAt(offset)
 		}
 		if slices.Contains(r.unrepaired, part) {
@@ -188,7 +188,7 @@ func (r *repair) repairLogAt(offset int64) error {
 	return cmp.Or(errs...)
 }
 
-// restoreSize extends a file that has lost its end. That part then reads as zeros.
+// restoreSize extends a file that has lost its end. The restored part reads as zeros.
 func restoreSize(file vfs.File, size int64) error {
 	have, err := file.Size()
 	if err != nil || have >= size {
@@ -197,7 +197,8 @@ func restoreSize(file vfs.File, size int64) error {
 	return file.Truncate(size)
 }
 
-// repairRange replaces as much of a damaged range as the replicas have. It gives up the rest, unless a replica is absent.
+// repairRange replaces as much of a damaged range as the replicas have. It abandons the rest, unless some replica could not be
+// asked.
 func (r *repair) repairRange(f *segment, damaged span) error {
 	var pending error
 	for from := damaged.from; from < damaged.to; {
@@ -222,8 +223,8 @@ func (r *repair) repairRange(f *segment, damaged span) error {
 	return pending
 }
 
-// fetch returns the earliest records of a damaged range that any replica has, and the part that they cover. Without any, that is
-// the empty part at the end of the range.
+// fetch returns the earliest records of a damaged range that any replica has, and the part that they cover. If no replica has any
+// records, part is the empty span at the end of the range.
 func (r *repair) fetch(f *segment, damaged span) (found []byte, part span) {
 	if r.find != nil {
 		r.replicas, r.absent = r.find(r.ctx)
@@ -244,9 +245,11 @@ func (r *repair) fetch(f *segment, damaged span) (found []byte, part span) {
 	return found, part
 }
 
-// accept returns those of a replica's records that are intact and lie in a damaged range. It returns none if the replica lacks the
-// record that follows the range in this log, because they are then from another log. The last one extends beyond the range if
-// that following record is an imitation in its body.
+// accept returns those records of a replica that are intact and lie in a damaged range, and the span that they cover. If the
+// replica has a different record after the range than the local log, the two logs have diverged, and accept returns nothing.
+//
+// The last accepted record may extend beyond the range. That happens if the local record after the range is only an imitation
+// inside the body of the last accepted record.
 func (r *repair) accept(f *segment, records Records, damaged span) ([]byte, span) {
 	b, part := records.Bytes, span{records.Offset, records.Offset}
 	if part.from < damaged.from {
@@ -297,10 +300,10 @@ func (r *repair) overwrite(f *segment, at int64, b []byte) error {
 	return err
 }
 
-// ErrNoIntactCopy is logged when a part of the log is given up.
+// ErrNoIntactCopy is logged when a damaged range of the log is abandoned.
 var ErrNoIntactCopy = errors.New("no replica has an intact copy")
 
-// abandon gives up a damaged range of which no replica has a copy, and reports its messages as lost.
+// abandon replaces a damaged range of which no replica has a copy with filler records, and reports the range's messages as lost.
 func (r *repair) abandon(f *segment, lost span) error {
 	dir := r.newTruncatedDir(lost.from)
 	path := filepath.Join(dir, "commitlog", fileName(lost.from))
@@ -336,15 +339,15 @@ func (r *repair) abandon(f *segment, lost span) error {
 	return r.markUnitsLost(lost)
 }
 
-// A filler record takes the place of lost ones. It is a rolled-back transaction, which no broker puts into a queue, with a
-// PreparedTransactionOffset that no other record has. If it is known which message it replaces, it has the
-// topic, queue and queue offset of that, so that a rebuilt queue does not use the offset again.
+// A filler record takes the place of lost records. A filler is a rolled-back transaction, which no broker puts into a queue, with
+// a PreparedTransactionOffset that no other record has. If the lost message is known, the filler carries that message's topic,
+// queue and queue offset, so that a rebuilt queue does not use the offset again.
 const (
 	fillerTopic  = protocol.PrefixSystemTopic + "LOST"
 	fillerOffset = -1
 )
 
-// IsFiller reports whether a record stands for lost ones.
+// IsFiller reports whether m is a filler record, which takes the place of lost records.
 func IsFiller(m *protocol.Message) bool {
 	return m.PreparedTransactionOffset == fillerOffset && m.SysFlag&protocol.SysFlagTransaction == protocol.SysFlagRollback
 }
@@ -355,8 +358,8 @@ func isFiller(record []byte) bool {
 	return err == nil && IsFiller(&m)
 }
 
-// makeFiller returns the first record or end marker that fills a range, and how much of the range it takes, which is 0 if the
-// range is too short.
+// makeFiller returns a filler record or end marker for the start of a lost range, and the number of bytes that it covers. size is
+// 0 if the range is too short for a record.
 func makeFiller(f *segment, lost span, of lostMessage) (b []byte, size int64) {
 	if size = lost.to - lost.from; lost.to == f.end() {
 		return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(size)), protocol.MagicBlank), size
@@ -367,7 +370,7 @@ func makeFiller(f *segment, lost span, of lostMessage) (b []byte, size int64) {
 	if size > 2*maxRecordsBytes && of.offset == fillerOffset {
 		size = maxRecordsBytes
 	}
-	// A record from Java may have been too short for a checksum, and even for the name of the topic.
+	// The lost record may have come from Java, and be too short for a filler with a checksum, or even for the full topic name.
 	short := m
 	short.Topic = m.Topic[:1]
 	for i, m := range []protocol.Message{m, m, short} {

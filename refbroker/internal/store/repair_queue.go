@@ -13,9 +13,10 @@ import (
 )
 
 // Repairing consume queues while the store is open. A unit that does not lead to its record is written again from the log. The
-// unit of a lost message stays as a tombstone, so that later messages keep their offsets. Readers skip it.
+// unit of a lost message stays as a tombstone, so that later messages keep their offsets. Readers skip tombstones.
 
-// tombstoneSize is the size in a tombstone. No record is that short. Its physical offset only keeps the units in order.
+// tombstoneSize is the record size that marks a unit as a tombstone. No real record is that short. A tombstone's physical offset
+// only keeps the units in order.
 const tombstoneSize = 1
 
 func (u *unit) lost() bool { return u.size == tombstoneSize }
@@ -38,8 +39,8 @@ func (q *queue) isLost(u *unit) bool {
 	return !hidesRecord
 }
 
-// hasExpired reports whether the record of unit number n has expired. A unit that points before the log is damaged instead if the
-// previous one's record is still there.
+// hasExpired reports whether the record of unit number n has expired. If the previous unit's record is still in the log, a unit
+// that points before the start of the log is damaged rather than expired.
 func (q *queue) hasExpired(u *unit, n int64) bool {
 	if !u.valid() || u.phys >= q.log.minOffset() {
 		return false
@@ -51,8 +52,9 @@ func (q *queue) hasExpired(u *unit, n int64) bool {
 // minRecordSize is the size of a record with a one-letter topic and nothing else.
 const minRecordSize = 92
 
-// lostBefore returns the tombstones that must precede the unit of a record in a simple queue, because the records of the
-// offsets in between are not in the log. There are none if the log has no room for so many.
+// lostBefore returns the tombstones that must precede u in a simple queue: one for each queue offset between the end of the queue
+// and u, because the records of these offsets are not in the log. It returns none if the records may have expired, or if so many
+// records could not have fit between the queue's last record and u's record.
 func (q *queue) lostBefore(u unit) (all []unit) {
 	next := q.pendingEnd()
 	mayHaveExpired := q.maxPhys == 0 && (next > 0 || q.log.minOffset() > 0)
@@ -87,9 +89,9 @@ func (r *repair) markUnitsLost(lost span) error {
 		if err != nil {
 			return err
 		}
-		from := 0 // of the units that are not reported yet
+		from := 0 // index of the first unit that is not reported yet
 		for i := range units {
-			if units[i].lost() { // dispatch may have found the filler first, and has reported it then
+			if units[i].lost() { // already reported, for example by dispatch, which may have found the filler first
 				r.reportLost(q, units[from:i])
 				from = i + 1
 			}
@@ -121,8 +123,8 @@ type lostMessage struct {
 	offset int64
 }
 
-// findLostMessages returns the messages that are known to have been in a damaged range of f, in the log's order. Fillers fit
-// between them.
+// findLostMessages returns the messages that are known to have been in a damaged range of f, in the log's order. It leaves out a
+// message if the gap before or after it would be too short for a filler.
 func (r *repair) findLostMessages(f *segment, lost span) (known []lostMessage, _ error) {
 	if lost.from >= r.dispatcher.offset.Load() {
 		return r.decodeLostMessage(f, lost), nil
@@ -152,8 +154,9 @@ func (r *repair) findLostMessages(f *segment, lost span) (known []lostMessage, _
 	return known, err
 }
 
-// decodeLostMessage returns the message that a damaged range without units claims to be, if it is one record. The claim may
-// itself be damaged. It is left out if the queue has a later record, whose offset shows the gap anyway, and must not be taken.
+// decodeLostMessage decodes a damaged range that has no units yet as a single record, and returns the message that the record
+// claims to be. The claimed queue offset may itself be damaged. So the result is empty if the log has a later record of the same
+// queue: that record's offset reveals the gap anyway, and a wrong claim could take its place in the queue.
 func (r *repair) decodeLostMessage(f *segment, lost span) []lostMessage {
 	if size := lost.to - lost.from; size < minRecordSize || size > int64(r.cfg.MaxMessageSize)+maxRecordsBytes {
 		return nil
@@ -189,7 +192,7 @@ func (r *repair) decodeLostMessage(f *segment, lost span) []lostMessage {
 	return []lostMessage{{lost, m.Topic, m.QueueID, m.QueueOffset}}
 }
 
-// overwrite replaces published units, from the one with a number on. The caller holds flushMu and the dispatch lock.
+// overwrite replaces published units, starting at unit number first. The caller holds flushMu and the dispatch lock.
 func (q *queue) overwrite(first int64, units []unit) error {
 	if len(units) == 0 {
 		return nil
@@ -233,7 +236,8 @@ func (q *queue) leadsToRecord(u *unit, n int64) bool {
 	return f.touch(u.phys, u.end()) == nil && q.checkedRecord(f, u, n, q.log.writeOffset.Load()) != nil
 }
 
-// rebuildUnits writes the run of wrong units around unit n again. Their records lie between those of its two neighbors.
+// rebuildUnits rewrites the run of wrong units around unit n from the log. The records of the run lie between the records of the
+// correct units before and after it.
 func (r *repair) rebuildUnits(q *queue, n int64) error {
 	between := span{r.log.minOffset(), r.dispatcher.offset.Load()}
 	isRight := func(n int64) (unit, bool) {
@@ -270,8 +274,8 @@ func (r *repair) rebuildUnits(q *queue, n int64) error {
 	return q.overwrite(first, units)
 }
 
-// addTombstones returns the units from first to end: those that were found, and tombstones for the others, which follow the
-// physical offset from.
+// addTombstones returns the units from first to end. It takes each unit from found, or makes a tombstone if found lacks it. A
+// tombstone points to the end of the previous unit's record; the physical offset from is that end for the first unit.
 func (r *repair) addTombstones(q *queue, found []unit, first, end, from int64) (units []unit, _ error) {
 	for n := first; n < end; n++ {
 		u, err := q.unit(n)

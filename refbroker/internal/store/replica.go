@@ -10,9 +10,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// On a slave the log is a byte-for-byte copy of the master's. It accepts no appends, only Replicate, whose
-// chunks may end inside a record. Only whole records that match their checksums are written, so the log always ends
-// at a record boundary. The queues' next offsets are used by a master only, and BecomeMaster resets them.
+// On a slave the log is a byte-for-byte copy of the master's. The store accepts no appends, only Replicate, whose chunks may end
+// inside a record. Only whole records that match their checksums are written, so the log always ends at a record boundary. The
+// queues' next offsets are used by a master only, and BecomeMaster resets them.
 
 // Errors of replication.
 var (
@@ -68,7 +68,7 @@ func (s *Store) StoppedCleanly() bool { return s.stoppedCleanly }
 // LostFiles reports whether Open found that files of the log had been deleted or truncated.
 func (s *Store) LostFiles() bool { return s.lostFiles }
 
-// DamagedUntil returns a physical offset after which Open has found no damage, or 0 if it has found none.
+// DamagedUntil returns the physical offset at which the last damage that Open found ends, or 0 if Open found no damage.
 func (s *Store) DamagedUntil() int64 { return s.damagedUntil }
 
 // AwaitDurable returns when the log is as durable as flushDiskType promises for an acknowledged message.
@@ -187,24 +187,24 @@ func (s *Store) dispatchAll(ctx context.Context) error {
 	return nil
 }
 
-// dispatchLimit returns the physical offset up to which the log may be dispatched. A master needs the end of each queue, so
-// that includes the unconfirmed records from before its promotion.
+// dispatchLimit returns the physical offset up to which the log may be dispatched. The limit includes the unconfirmed records
+// from before a promotion, because a master must know the end of each queue.
 func (s *Store) dispatchLimit() int64 {
 	return min(s.readableEnd(), max(s.confirmOffset.Load(), s.promotedEnd.Load()))
 }
 
-// setDispatchedTime passes on the store time of the last dispatched record, which is the latest that a slave
-// knows.
+// setDispatchedTime sets a slave's writeTime to the store time of the last dispatched record, which is the latest store time that
+// a slave knows.
 func (l *commitLog) setDispatchedTime(storeTime int64) {
 	if l.mode.Load() == modeSlave {
 		l.writeTime.Store(storeTime)
 	}
 }
 
-// Replicate writes bytes of the master's log at offset at. That must be the end of the log, or of the bytes of the previous call,
-// or, if the log has always been empty, the start of any of the master's segments. The bytes of an incomplete last record wait in
-// memory. ErrOffsetMismatch, ErrNotRecords and ErrDamaged mean that bytes were rejected; other errors come from the disk. Calls
-// must not overlap, nor run beside a change of role.
+// Replicate writes bytes of the master's log at the physical offset at. This offset must be the end of the log, or the end of the
+// previous call's bytes. If the log has always been empty, the offset may be the start of any of the master's segments. The bytes
+// of an incomplete last record wait in memory. ErrOffsetMismatch, ErrNotRecords and ErrDamaged mean that bytes were rejected;
+// other errors come from the disk. Calls must not overlap, and must not run concurrently with a change of role.
 func (s *Store) Replicate(at int64, b []byte) error {
 	if err := s.fatalErr.Load(); err != nil {
 		return *err
@@ -252,7 +252,7 @@ func (s *Store) beginAt(at int64) error {
 	if l.mode.Load() != modeSlave || l.closed {
 		return l.notSlaveError()
 	}
-	l.close() // it has no records, so all its files are unused
+	l.close() // the log has no records, so all its files are unused
 	if err := s.dropSpareNow(); err != nil {
 		return err
 	}
@@ -326,7 +326,7 @@ func (l *commitLog) fileFor(at int64) (*segment, error) {
 }
 
 // countIntact returns the length of the intact records of one segment at the start of b, whose physical offset is at. The error
-// is for the record after them, unless that is merely incomplete.
+// describes the invalid record that follows them. It is nil if that record is merely incomplete.
 func (l *commitLog) countIntact(at int64, b []byte) (n int64, _ error) {
 	for left := l.fileSize - at%l.fileSize; n < left && len(b) >= blankSize; {
 		size, magic := int64(binary.BigEndian.Uint32(b)), binary.BigEndian.Uint32(b[protocol.OffMagic:])

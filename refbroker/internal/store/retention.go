@@ -22,9 +22,9 @@ import (
 // segments by age or when space is low, then the queue and index files that refer only to them, and it rejects
 // appends while the disk is full. diskRules decides what to do.
 //
-// A segment is deleted in three steps: it is unlinked durably, so that a crash can only remove a prefix of the
-// log; readers stop finding it; and its last reader closes it. Unlike Java, the cleaner never unmaps a file
-// that is being read. If one is still referenced after destroyMapedFileIntervalForcibly, it warns every
+// A segment is deleted in three steps: it is unlinked durably, so that a crash can only remove a prefix of the log; readers
+// stop finding it; and its last reader closes it. Unlike Java, the cleaner never unmaps a file that is being read. If a
+// deleted segment is still referenced after destroyMapedFileIntervalForcibly, the cleaner warns every
 // redeleteHangedFileInterval that the space is not yet free.
 type cleaner struct {
 	s              *Store
@@ -169,7 +169,7 @@ func (c *cleaner) removeOldestSegment(reason string) error {
 	f := (*log.files.Load())[0]
 	// A full disk must not prevent the removal.
 	if c.s.checkpoint.current().queueOffset < f.end() {
-		c.s.logRetryable(c.s.queues.writeTails()) // recovery could not rebuild them any more
+		c.s.logRetryable(c.s.queues.writeTails()) // recovery cannot rebuild these units without the segment
 	}
 	c.s.logRetryable(c.s.checkpoint.setLogStart(f.end()))
 	if err := vfs.IgnoreNotExist(log.fs.Remove(f.path)); err != nil {
@@ -198,7 +198,7 @@ func (c *cleaner) cleanQueuesAndIndex(ctx context.Context, cfg *Config) {
 	c.lastLogMin = start
 	for _, q := range s.queues.all() {
 		n, err := s.expireQueue(q, start)
-		if errors.Is(err, errDispatchBlocked) { // dispatch deletes them itself while it waits for space
+		if errors.Is(err, errDispatchBlocked) { // dispatch deletes the files itself while it waits for space
 			c.lastLogMin = 0
 			return
 		}
@@ -300,7 +300,7 @@ func (s *Store) dropQueue(q *queue) bool {
 	return true
 }
 
-// errDispatchBlocked means that dispatch cannot write and holds its lock until it can.
+// errDispatchBlocked means that dispatch cannot write, and holds the dispatch lock until the write succeeds.
 var errDispatchBlocked = errors.New("dispatch is waiting for disk space")
 
 // expireQueue advances a queue's minimum to its first record at or after start, and deletes the files before
@@ -456,8 +456,8 @@ func (r *diskRules) checkUpperLevels(p *diskPlan, what string, ratio float64) bo
 	return true
 }
 
-// checkMaxUsed applies diskMaxUsedSpaceRatio to the partitions or, if several brokers share one, to this
-// broker's share of it.
+// checkMaxUsed applies diskMaxUsedSpaceRatio to the partitions or, if several brokers share a partition, to this broker's
+// share.
 func (r *diskRules) checkMaxUsed(s *diskState, p *diskPlan, leastUse pathUsage) bool {
 	if r.replicas <= 1 {
 		for _, ratio := range []float64{leastUse.ratio, s.queues} {

@@ -3,11 +3,10 @@
 //
 // # Data flow
 //
-// Append encodes a record into a pooled buffer, takes the append lock, assigns offsets and store time, and
-// copies the record into the open write batch. One pwrite puts the batch into the page cache before Append
-// returns, so kill -9 cannot lose it. With SYNC_FLUSH, AwaitFlush then waits for the group commit. Off that
-// path, the dispatcher tails the log into the consume queues and the index, and reports arrivals. Get reads
-// queue units and returns views of the mapped log.
+// Append encodes a record into a pooled buffer, takes the append lock, assigns offsets and store time, and copies the record into
+// the open write batch. One pwrite puts the batch into the page cache before Append returns, so kill -9 cannot lose the record.
+// With SYNC_FLUSH, AwaitFlush then waits for the group commit. Off that path, the dispatcher tails the log into the consume
+// queues and the index, and reports arrivals. Get reads queue units and returns views of the mapped log.
 //
 // # Invariants
 //
@@ -74,7 +73,7 @@ type Store struct {
 	compaction    *compaction
 	syncMode      bool
 	inMemoryBytes int64 // records this close to the end of the log count as cached
-	hotBytes      int64 // the same for IsCold
+	hotBytes      int64 // records this close to the end of the log are never cold; see IsCold
 
 	fatalErr       atomic.Pointer[error] // see FatalError
 	cleaner        *cleaner
@@ -102,7 +101,7 @@ type Store struct {
 	progress  *progress // of Open
 	endAtOpen int64     // end of the log after recovery
 
-	appendErrorLog rate.Sometimes // a log limiter: a disk problem affects every message
+	appendErrorLog rate.Sometimes // rate-limits the log line, because a disk problem affects every message
 }
 
 // Open locks the store directory, loads the files and recovers them. Reads work once it returns; appends must
@@ -251,14 +250,14 @@ func (s *Store) load() (err error) {
 	if err := s.compaction.load(); err != nil {
 		return err
 	}
-	if err := vfs.MakeDirs(s.fs, s.queues.dir(simpleQueue)); err != nil { // as Java does: its disk use counts
+	if err := vfs.MakeDirs(s.fs, s.queues.dir(simpleQueue)); err != nil { // as in Java; the cleaner checks its disk usage
 		return fmt.Errorf("create consume queue directory: %w", err)
 	}
 	return nil
 }
 
-// restoreFiles prepares the repair of files that were deleted or truncated while the store was closed. That takes a checkpoint
-// with the current file sizes, because a file also has another length after one of those settings has changed.
+// restoreFiles prepares the repair of files that were deleted or truncated while the store was closed. It acts only if the
+// checkpoint was written with the current file size settings, because otherwise a wrong length may come from a changed setting.
 func (s *Store) restoreFiles(recorded checkpointData, clean bool) error {
 	if recorded.durableOffset() == unknownOffset || recorded.geometry != s.cfg.geometry() {
 		return nil
@@ -267,7 +266,7 @@ func (s *Store) restoreFiles(recorded checkpointData, clean bool) error {
 		s.log.cleanEnd = recorded.durableOffset()
 	}
 	l, start := s.log, recorded.logStart
-	if !s.replicated { // operators delete the oldest files to make room, and nothing could bring them back
+	if !s.replicated { // operators delete the oldest files to free space, and no replica could restore them
 		start = NoLimit
 	}
 	missing, err := restoreSequence(s.fs, l.fileSize, l.paths.all(), start, recorded.logOffset, func(base int64) string { return l.paths.dir(base, l.fileSize) })
@@ -309,7 +308,7 @@ func (s *Store) Start() error {
 	return nil
 }
 
-// writeAbortFile creates the file whose presence marks an unclean shutdown. Its name must be durable before
+// writeAbortFile creates the file whose presence marks an unclean shutdown. The file's directory entry must be durable before
 // anything else is written, because even a consume queue can reach the disk before its records.
 func (s *Store) writeAbortFile(sync bool) error {
 	if err := vfs.WriteFile(s.fs, s.path("abort"), []byte(strconv.Itoa(os.Getpid())), sync); err != nil {
@@ -321,7 +320,7 @@ func (s *Store) writeAbortFile(sync bool) error {
 // ConfirmOffset returns the physical offset up to which consumers can read the log.
 func (s *Store) ConfirmOffset() int64 { return min(s.readableEnd(), s.confirmOffset.Load()) }
 
-// readableEnd returns the end of the log; with SYNC_FLUSH, that of its durable part.
+// readableEnd returns the end of the log or, with SYNC_FLUSH, the end of the log's durable part.
 func (s *Store) readableEnd() int64 {
 	if s.syncMode {
 		return s.log.flushed.Load()
@@ -391,7 +390,7 @@ func (s *Store) shutDown(unwritten error) error {
 	if s.dispatcher.offset.Load() < s.log.writeOffset.Load() && s.fatalErr.Load() == nil {
 		return fmt.Errorf("%d bytes of the commit log are not dispatched", s.log.writeOffset.Load()-s.dispatcher.offset.Load())
 	}
-	s.compaction.ingestAll(ctx) // a Java broker would not do it later
+	s.compaction.ingestAll(ctx) // a Java broker that opens this store would not ingest these messages
 	if err := s.writeIndex(true); err != nil {
 		return err
 	}
@@ -404,7 +403,8 @@ func (s *Store) shutDown(unwritten error) error {
 	}
 	s.checkpoint.update(func(t *checkpointData) {
 		t.running = false
-		// StoppedCleanly needs the exact end, and the flusher has not recorded it if only recovery has synced the log.
+		// StoppedCleanly needs the exact end of the log. If only recovery has synced the log, the flusher has not recorded that
+		// end.
 		if end := s.log.flushed.Load(); end > s.log.minOffset() {
 			t.logOffset = end
 		}

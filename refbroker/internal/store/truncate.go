@@ -102,8 +102,8 @@ func (s *Store) truncateAll(c *truncatedTail) error {
 	return s.truncateQueues(end)
 }
 
-// rollBackCheckpoint lowers the checkpoint to end. Its times go back to the start of that segment, because the
-// next records carry another master's clock and may be older than those before them.
+// rollBackCheckpoint lowers the checkpoint to end. The checkpoint's times go back to the start of that segment, because the
+// next records carry another master's clock and may be older than the records before them.
 func (s *Store) rollBackCheckpoint(end int64) error {
 	base := end / s.log.fileSize * s.log.fileSize
 	stored, _ := s.log.StoreTimeAt(base)
@@ -172,10 +172,10 @@ func (c *truncatedTail) saveDiverged() error {
 //	    commitlog/<offset>       log bytes from that offset; a wholly removed segment is moved here
 //	    consumequeue, index, …   directories whose commit log was missing
 //
-// No broker reads it. Java leaves such bytes in place to be overwritten.
+// No broker reads this directory. Java leaves such bytes in place to be overwritten.
 const truncatedDir, truncatedTimeLayout = "cut", "20060102T150405.000Z"
 
-// Limits on the saved tails. The newest one is exempt, but all expire after fileReservedTime.
+// Limits on the saved tails. The newest tail is exempt from these limits, but all tails expire after fileReservedTime.
 const (
 	maxTruncatedDirs  = 16
 	maxTruncatedBytes = 4 << 30
@@ -348,7 +348,7 @@ func (c *truncatedTail) copyTo(dir string) error {
 	for i := range c.parts {
 		part := &c.parts[i]
 		if part.file.base > c.end {
-			part.movedTo = filepath.Join(log, fileName(part.file.base)) // removeSegment moves it
+			part.movedTo = filepath.Join(log, fileName(part.file.base)) // removeSegment moves the file
 			continue
 		}
 		to := filepath.Join(log, fileName(part.file.base+part.from))
@@ -449,7 +449,7 @@ func (s *Store) savedTails() []savedTail {
 	return all
 }
 
-// deleteOldTails enforces the limits on saved tails and, unless age is 0, deletes those older than age.
+// deleteOldTails enforces the limits on saved tails and, unless age is 0, deletes the tails that are older than age.
 func (s *Store) deleteOldTails(age time.Duration) {
 	total := int64(0)
 	for i, c := range s.savedTails() {

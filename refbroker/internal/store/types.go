@@ -31,13 +31,14 @@ type Options struct {
 	Host netip.AddrPort // storeHost of new records
 	// Slave means that a master fills the log, so transientStorePoolEnable has no effect.
 	Slave bool
-	// RequireConfirm limits consumers to the checkpoint's confirm offset until SetConfirmOffset or BecomeMaster
-	// raises it. It is for controller mode.
+	// RequireConfirm limits consumers to the checkpoint's confirm offset until SetConfirmOffset raises the limit. It is for
+	// controller mode.
 	RequireConfirm bool
-	// Replicated means that the log is expected to have replicas. Missing first segments are then damage, and have not expired.
+	// Replicated means that the log is expected to have replicas. If the first segments are missing, they then count as damaged
+	// rather than expired.
 	Replicated bool
-	// Settings returns the current values of the keys that may change (see Config). If nil, those of Open stay
-	// in force.
+	// Settings returns the current values of the keys that may change (see Config). If Settings is nil, the values passed to
+	// Open stay in force.
 	Settings func() *Config
 	// FirstCleanDelay is the time from Start to the cleaner's first run. The default is one minute, as in Java.
 	FirstCleanDelay time.Duration
@@ -46,9 +47,9 @@ type Options struct {
 	// OnArrival is called by dispatch, in log order, once a message is in its queue and the index. It must not
 	// block.
 	OnArrival func(Arrival)
-	// IsAwaited reports whether a request is held for a queue. It is called by dispatch, and must not block. If nobody
-	// reads or awaits a queue, its arrivals are reported up to 10 ms late. Whoever begins to wait must read the queue
-	// afterwards, for example with MaxOffset.
+	// IsAwaited reports whether a request is held for a queue. It is called by dispatch, and must not block. If nobody reads or
+	// awaits a queue, its arrivals are reported up to 10 ms late. A caller that begins to wait must read the queue afterwards,
+	// for example with MaxOffset.
 	IsAwaited func(topic string, queue int32) bool
 	// BitMap returns the bitmap of the filters that match a message, or nil. With enableCalcFilterBitMap,
 	// dispatch calls it once for each message and stores the result in the queue's extension.
@@ -59,9 +60,8 @@ type Options struct {
 	// CompactedTopics returns the topics with cleanup.policy=COMPACTION, sorted. Their newest message for each
 	// key outlives the commit log.
 	CompactedTopics func() []string
-	// FetchCompacted requests a compacted topic's messages from the master, starting at a queue offset, for a
-	// slave whose log starts after them. It returns the records and the next offset, which is NoLimit if there
-	// are no more.
+	// FetchCompacted requests a compacted topic's messages from the master, starting at a queue offset, for a slave whose log
+	// starts after these messages. It returns the records and the next offset, which is NoLimit if there are no more.
 	FetchCompacted func(topic string, queue int32, offset int64) (records []byte, next int64, err error)
 	// Stop aborts Open with ErrStopped when it is closed.
 	Stop <-chan struct{}
@@ -79,7 +79,8 @@ type Arrival struct {
 	Ext      *ExtUnit // nil if there is no bitmap
 	// Properties of the message, valid during the call only.
 	Properties string
-	// Inline says that the report comes from within Store.Dispatch, whose caller can do the work that follows from it.
+	// Inline means that the arrival is reported from within Store.Dispatch, whose caller can then do the follow-up work, such
+	// as serving woken pulls.
 	Inline bool
 }
 
@@ -130,7 +131,7 @@ type PutResult struct {
 	StoreTimestamp int64   // ms
 	Size           int32   // bytes of all records
 	Count          int     // messages
-	Offsets        []int64 // physical offset of each message of a batch; nil for a single one
+	Offsets        []int64 // physical offset of each message of a batch; nil for a single message
 	Pending        bool    // the next step, FinishAppend and then AwaitFlush, is still needed
 	MustDispatch   bool    // see BeginAppendInline
 

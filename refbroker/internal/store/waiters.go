@@ -11,8 +11,8 @@ import (
 type Waiters struct {
 	TimeoutStatus Status // reported on timeout
 
-	// count is at least len(waiting). Add increments it before it checks whether to wait, and Complete reads it
-	// without the lock.
+	// count is at least len(waiting). Add increments it before checking whether to wait, and Complete reads
+	// count without the lock.
 	count atomic.Int64
 
 	mu      sync.Mutex
@@ -89,7 +89,7 @@ func (l *Waiters) take(pick func(*WaitEntry) bool) []Waiter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	completed := l.scratch
-	l.scratch = nil // a concurrent Complete must not share it
+	l.scratch = nil // a concurrent Complete must not share the scratch slice
 	kept := l.waiting[:0]
 	for i := range l.waiting {
 		if w := &l.waiting[i]; pick(w) {

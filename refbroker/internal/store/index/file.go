@@ -30,8 +30,8 @@ import (
 //	12          4      seconds between begin timestamp and store time
 //	16          4      number of the slot's entry before this one, 0 for none
 //
-// Entry 0 links a file to the one before it, so that recovery notices a missing file. Its physical offset is that
-// file's end physical offset plus 1, or 0 if there is no link.
+// Entry 0 links a file to the previous file, so that recovery notices a missing file. The entry's physical offset is the
+// previous file's end physical offset plus 1, or 0 if there is no link.
 const (
 	headerSize    = 40
 	entrySize     = 20
@@ -85,7 +85,7 @@ type indexFile struct {
 	dirty   []uint64 // one bit for each block of table
 	tail    []byte   // buffered entries, starting at number written
 	written int32
-	changed bool // since write
+	changed bool // modified since the last call of write
 }
 
 func openIndexFile(fsys vfs.FS, path string, slots, limit int) (*indexFile, error) {

@@ -1,9 +1,8 @@
 // Package index is the store's key index: a sequence of on-disk hash tables that map a topic and a message key
 // to physical offsets (Java: IndexService and IndexFile, in the same format).
 //
-// The index is derived from the commit log, and can be rebuilt from it. Only the newest file is written;
-// earlier ones are complete and durable. It stores hashes, so callers must check the records that a query
-// returns.
+// The index is derived from the commit log, and can be rebuilt from it. Only the newest file is written; earlier files are
+// complete and durable. The index stores only hashes, so callers must check the records that a query returns.
 //
 // Query, Size, Files, LastFullTime and Sync are safe for concurrent use. The other methods modify the index and
 // must not overlap; the store calls them under its dispatch lock.
@@ -137,8 +136,8 @@ func (x *Index) rollFile() (*indexFile, error) {
 	return f, nil
 }
 
-// nextName returns a path named after the local time, as in Java. It always sorts after the last file, even if
-// that was named by a clock that was far ahead.
+// nextName returns a path named after the local time, as in Java. The name always sorts after the last file's name, even if the
+// clock was far ahead when that file was created.
 func (x *Index) nextName() string {
 	t := time.Now()
 	path := filepath.Join(x.opt.Dir, fmt.Sprintf("%s%03d", t.Format("20060102150405"), t.Nanosecond()/1e6))

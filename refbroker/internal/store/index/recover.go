@@ -10,9 +10,9 @@ import (
 	"rmqbench/refbroker/internal/vfs"
 )
 
-// Recover checks and repairs the loaded files, and returns the physical offset from which records
-// must be dispatched again to complete the index, or math.MaxInt64. clean says that the store was
-// shut down cleanly. If a file is damaged nevertheless, markCrashed is called before it is deleted.
+// Recover checks and repairs the loaded files, and returns the physical offset from which records must be dispatched again to
+// complete the index, or math.MaxInt64. clean says that the store was shut down cleanly. If a file is damaged nevertheless,
+// markCrashed is called before the file is deleted.
 func (x *Index) Recover(clean bool, markCrashed func() error) (int64, error) {
 	err := x.repairOlder()
 	switch intact := x.countIntact(); {
@@ -45,7 +45,7 @@ func (x *Index) countIntact() int {
 			return i
 		}
 		end := link.phys - 1
-		expired := func() bool { return x.log.StoredAt(end, -1) } // no record has that time
+		expired := func() bool { return x.log.StoredAt(end, -1) } // no record has store time -1
 		if end >= 0 && (i > 0 && x.files[i-1].header.EndPhys != end || i == 0 && !expired()) {
 			return i
 		}
@@ -100,8 +100,8 @@ func (f *indexFile) hasValidHeader(log Log) bool {
 	return h.Count == 1 || log.StoredAt(h.BeginPhys, h.BeginTime) && log.StoredAt(h.EndPhys, h.EndTime)
 }
 
-// maxCheckedEntries limits the full check after a clean shutdown to files where it takes milliseconds. Larger
-// files are checked by queries as they read, and by `refbroker store verify`.
+// maxCheckedEntries limits the full check after a clean shutdown to files for which the check takes milliseconds. Larger files
+// are checked by queries as they read, and by `refbroker store verify`.
 const maxCheckedEntries = 1 << 20
 
 // hasValidSlots reports whether the stored slots equal those rebuilt from the entries.
@@ -112,7 +112,7 @@ func (f *indexFile) hasValidSlots() bool {
 	made := indexFile{progress: f.progress, file: f.file, slots: f.slots, limit: f.limit}
 	read := indexFile{file: f.file, slots: f.slots}
 	if err := made.rebuild(0, 1<<62, nil); err != nil || read.openForWriting() != nil {
-		return true // resume will report it
+		return true // resume reports the read error
 	}
 	return made.header.Count == f.header.Count && made.header.SlotCount == f.header.SlotCount &&
 		slices.Equal(made.table, read.table)
@@ -125,8 +125,8 @@ func (x *Index) resume() error {
 	return last.openForWriting()
 }
 
-// repair rebuilds the slots from the entries after a crash. The last record may have more keys than entries, so
-// its entries are dropped and it is dispatched again.
+// repair rebuilds the slots from the entries after a crash. The last record may have more keys than entries, so its entries
+// are dropped and the record is dispatched again.
 //
 // Java instead deletes an index file that was not full, and so loses the keys of all records that it does not
 // replay.
@@ -209,9 +209,9 @@ func (x *Index) previousHeader() header {
 	return header{}
 }
 
-// rebuild derives the slots and counts from the entries. It stops at the first invalid entry, including one
-// whose record lies before begin (the end of the previous file) or at or after end. After a crash, crashed is
-// the log: possibly torn entries are checked against it, and the last record's entries are dropped.
+// rebuild derives the slots and counts from the entries. It stops at the first invalid entry, including an entry whose record
+// lies before begin (the end of the previous file) or at or after end. After a crash, the caller passes the log as crashed.
+// Entries that may be torn are then checked against the log, and the last record's entries are dropped.
 func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 	f.newTable()
 	f.tail, f.header.Count, f.header.SlotCount = nil, 1, 0
@@ -247,8 +247,8 @@ func (f *indexFile) isNextEntry(e entry, last, end int64) bool {
 	return e.prev == f.table[e.hash%f.slots]
 }
 
-// mayBeTorn reports whether the entry at the start of b may have lost its first bytes. A power loss can persist
-// only the second of the two sectors that it spans.
+// mayBeTorn reports whether the entry at the start of b may have lost its first bytes. A power loss can persist only the
+// second of the two sectors that an entry spans.
 func (f *indexFile) mayBeTorn(b []byte) bool {
 	n := vfs.SectorSize - f.entryOffset(f.header.Count)%vfs.SectorSize
 	return n < entrySize && len(bytes.Trim(b[:n], "\x00")) == 0
