@@ -70,7 +70,7 @@ type Broker struct {
 	client  peers.Client
 	pools   config.Pools
 
-	// Parts that Start creates, in this order. After a failed start the later ones are nil.
+	// Parts that Start creates, in this order. After a failed start the later parts are nil.
 	identity  *replica.Identity // nil without controllers
 	store     *store.Store
 	registrar *peers.Registrar
@@ -99,7 +99,7 @@ type Broker struct {
 	orphaned  chan struct{} // wakes dropOrphanedPolls
 
 	cleanAfter   time.Duration // see store.Options
-	topologyWait time.Duration // how long Start looks for brokers that conflict with this one
+	topologyWait time.Duration // how long Start looks for conflicting brokers
 	roleWait     time.Duration // how long Start waits for a role from the controllers
 
 	running   bool          // the store has started, so Close saves the tables
@@ -186,8 +186,8 @@ func (b *Broker) User(ctx context.Context, name string) (*auth.User, error) {
 	return b.acl.User(ctx, name)
 }
 
-// Start recovers the store, opens the ports and registers with the name servers, for which it waits at most
-// startupTimeout. After an error the broker is closed.
+// Start recovers the store, opens the ports and registers with the name servers. It waits at most startupTimeout for the name
+// servers. After an error the broker is closed.
 func (b *Broker) Start() error { return b.StartContext(context.Background()) }
 
 // StartContext is Start. If ctx ends before the store is recovered, which may take minutes, it
@@ -253,7 +253,7 @@ func (b *Broker) loadTables(cfg *Config) (err error) {
 			return err
 		}
 	}
-	return cmp.Or(b.tables.Load(), b.acl.Load(cfg)) // one error: without a directory, both would fail
+	return cmp.Or(b.tables.Load(), b.acl.Load(cfg)) // return only the first error: without a directory, both would fail
 }
 
 // openStore recovers the store, which accepts no writes yet.
@@ -287,7 +287,7 @@ func (b *Broker) openStore(ctx context.Context, cfg *Config, host netip.AddrPort
 	return b.identity.CheckStore(b.store, cfg)
 }
 
-// createParts creates the parts that need the store, each after those that it uses.
+// createParts creates the parts that need the store. Each part is created after the parts that it uses.
 func (b *Broker) createParts(cfg *Config) (err error) {
 	t, started := b.tables, time.Now()
 	b.registrar = peers.NewRegistrar(peers.Deps{
@@ -371,8 +371,8 @@ func (b *Broker) onArrival(a store.Arrival) {
 	b.pop.OnArrival(a)
 }
 
-// deliver takes new messages all the way to the waiting consumers, on the goroutine that has received them. At everyday rates,
-// waking a thread for each step would cost more than the steps themselves.
+// deliver dispatches new messages and responds to the waiting consumers, on the goroutine that has received the messages. At
+// everyday rates, waking a thread for each step would cost more than the steps themselves.
 func (b *Broker) deliver() {
 	b.store.Dispatch()
 	b.pull.RunWoken()
@@ -440,7 +440,7 @@ const shutdownTimeout = 2 * time.Second
 
 func (b *Broker) close() error {
 	if b.ha != nil {
-		b.ha.AbortPromotion() // it would keep roleMu
+		b.ha.AbortPromotion() // a running promotion would keep holding roleMu
 		b.store.AbortWaits()
 	}
 	complete := b.admin != nil // all parts exist
@@ -452,7 +452,7 @@ func (b *Broker) close() error {
 	defer cancel()
 	if complete {
 		if b.role.ControllerMode() {
-			b.role.BeginHandover() // also without a successor: the controllers may elect one as soon as it disconnects
+			b.role.BeginHandover() // even without a successor: the controllers may elect one as soon as this broker disconnects
 		}
 		b.replica.Disconnect()
 		b.registrar.Close(ctx)
@@ -518,8 +518,8 @@ func (b *Broker) onLogExpired(minPhysical int64) {
 	}
 }
 
-// closeStore saves the tables and closes the store. If the log has not been verified against the replicas since
-// a crash, it keeps the abort file, so that the next start verifies it.
+// closeStore saves the tables and closes the store. If the log has not been verified against the replicas since a crash,
+// closeStore keeps the abort file, so that the next start verifies the log.
 func (b *Broker) closeStore() error {
 	if b.store == nil {
 		return nil
@@ -539,8 +539,8 @@ func (b *Broker) Known(ctx context.Context) bool {
 	return b.registrar.RegisteredMaster(ctx) == b.Addr()
 }
 
-// AutoCreateTopic creates a missing topic that accepts every type of message, or the retry topic of a group, and waits
-// until the name servers know it. It does nothing if a send or a heartbeat could not create the topic either.
+// AutoCreateTopic creates a missing topic that accepts every type of message, or the retry topic of a group, and waits until the
+// name servers know the topic. It does nothing if a send or a heartbeat could not create the topic either.
 func (b *Broker) AutoCreateTopic(name string) {
 	topics := b.tables.Topics
 	if !b.Leads() || meta.TopicNameRemark(name) != "" || topics.IsSystem(name) || topics.AdmitName(name) != nil {
@@ -558,5 +558,5 @@ func (b *Broker) AutoCreateTopic(name string) {
 	b.registrar.Await(admin.RouteWait)
 }
 
-// Parts returns the parts whose own tests need them inside a started broker.
+// Parts returns the POP processor and the replica service, whose tests need them inside a started broker.
 func (b *Broker) Parts() (*pop.Processor, *replica.Service) { return b.pop, b.replica }

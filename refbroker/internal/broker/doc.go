@@ -10,12 +10,13 @@
 //
 // # Adding a request
 //
-// Write the handler in the package that owns the data, and list it in that package's Handlers. It runs on the
-// admin pool unless routeOf says otherwise. Package auth needs to know the permission that it requires.
+// Write the handler in the package that owns the data, and list it in that package's Handlers. The handler
+// runs on the admin pool unless routeOf says otherwise. Package auth needs to know the permission that the
+// request requires.
 //
 // # Life cycle
 //
 // New creates the parts that need no store. Start recovers the store, creates the other parts, and takes a
-// role; connections are not read before that. Changes of role are serialized. Each begins a role.Tenure,
-// whose goroutines have ended before those of the next one start.
+// role; connections are not read before that. Changes of role are serialized. Each change begins a new
+// role.Tenure. The goroutines of a tenure have ended before the goroutines of the next tenure start.
 package broker

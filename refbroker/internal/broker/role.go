@@ -69,15 +69,15 @@ func (b *Broker) BecomeMaster(epoch int32, before func()) error {
 	return nil
 }
 
-// clampSystemOffsets moves the offsets of the broker's own groups back to the end of their queues. They are
-// past it if the log was lost or removed, and the groups would then skip new records. It saves
-// them, because after a crash the queues may have grown past the old ones.
+// clampSystemOffsets moves the offsets of the broker's own groups back to the end of their queues. The offsets are
+// past the end if the log was lost or removed, and the groups would then skip new records. The corrected offsets are
+// saved at once, because by the time of a crash the queues may have grown past the old offsets.
 func (b *Broker) clampSystemOffsets() {
 	moved := false
 	lag := map[protocol.TopicGroup]int64{
 		{Topic: protocol.TopicHalf, Group: txn.SystemGroup}:            0,
 		{Topic: protocol.TopicOpHalf, Group: txn.SystemGroup}:          0,
-		{Topic: b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup}: 1, // commits the last record, not the next one
+		{Topic: b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup}: 1, // commits the last record, not the next
 	}
 	for k, last := range lag {
 		for queue, at := range b.tables.Offsets.Committed(k) {

@@ -101,9 +101,9 @@ func routeOf(code protocol.RequestCode, p *config.Pools, isQuickPull func(*remot
 	return on(p.Admin), false
 }
 
-// bind checks that the main port and the VIP port two below it are free. It keeps them open only if the system
-// chose them. A configured port, which clients may know, stays closed until openPorts: a client whose
-// connection fails tries another broker at once, whereas a connected one would wait for recovery.
+// bind checks that the main port and the VIP port two below it are free. It keeps the ports open only if the operating system
+// chose them. A configured port, which clients may know, stays closed until openPorts: a client whose connection fails tries
+// another broker at once, whereas a connected client would wait for recovery.
 func (b *Broker) bind(cfg *Config) error {
 	var err error
 	for range maxBindAttempts {
@@ -123,9 +123,9 @@ func (b *Broker) bind(cfg *Config) error {
 	return nil
 }
 
-// advertise sets the address for clients from cfg, and returns it as a storeHost. Behind a port mapping, only the
-// clients may be able to resolve brokerIP1, and the storeHost then has the fallback IP address. At the start and without
-// advertisedPort, such a name is more likely a typing error, and advertise fails.
+// advertise sets the address for clients from cfg, and returns it as a storeHost. Behind a port mapping, brokerIP1 may be a name
+// that only the clients can resolve; the storeHost then has the fallback IP address. At the start and without advertisedPort, a
+// name that cannot be resolved is more likely a typo, so advertise returns an error.
 func (b *Broker) advertise(cfg *Config, fallback netip.Addr) (storeHost netip.AddrPort, _ error) {
 	port := uint16(cmp.Or(cfg.AdvertisedPort, cfg.ListenPort, int(b.listen.Port())))
 	addr := config.HostPort(cfg.BrokerIP1, port)
@@ -145,7 +145,7 @@ func (b *Broker) advertise(cfg *Config, fallback netip.Addr) (storeHost netip.Ad
 
 // readvertise applies a change of brokerIP1, listenPort or advertisedPort. As in Java, the listeners stay.
 func (b *Broker) readvertise() {
-	host, _ := b.advertise(b.cfg.Get(), b.store.Host().Addr()) // it fails only at the start
+	host, _ := b.advertise(b.cfg.Get(), b.store.Host().Addr()) // advertise fails only at the start
 	b.store.SetHost(host)
 }
 
@@ -190,16 +190,16 @@ func (b *Broker) bindPair(cfg *Config) error {
 	return err
 }
 
-// checkOrphaned schedules the removal of conn's held requests if it has closed. Call it when conn closes, and
-// after holding one of its requests, because it may have closed just before.
+// checkOrphaned schedules the removal of conn's held requests if conn has closed. Call it when conn closes, and after holding one
+// of its requests, because conn may have closed just before.
 func (b *Broker) checkOrphaned(conn *remoting.Conn) {
 	if conn.Closed() && conn.Unanswered() > 0 {
 		task.Notify(b.orphaned)
 	}
 }
 
-// dropOrphanedPolls ends the held requests of closed connections, which returns their memory to the budget. A
-// pass visits every held request, so it pauses between passes to batch the work.
+// dropOrphanedPolls ends the held requests of closed connections, which returns their memory to the budget. A pass visits every
+// held request, so the loop pauses between passes to batch the work.
 func (b *Broker) dropOrphanedPolls() {
 	for {
 		select {

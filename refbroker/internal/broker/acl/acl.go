@@ -87,9 +87,9 @@ func (a *Manager) User(_ context.Context, name string) (*auth.User, error) {
 // Enabled reports whether requests are authenticated or authorized.
 func (a *Manager) Enabled() bool { return a.gate != nil }
 
-// Check returns an error if a request must be rejected. It needs Enabled to be true. Notifications from name
-// servers and controllers pass, because these do not sign; the broker does not trust their content, and only
-// takes them as a cue to query the sender.
+// Check returns an error if a request must be rejected. Call it only if Enabled is true. Notifications from name
+// servers and controllers always pass, because these nodes do not sign them. The broker does not trust the content
+// of such a notification, and only reacts by querying the sender.
 func (a *Manager) Check(r *remoting.Request) error {
 	if r.Code == protocol.CodeNotifyBrokerRoleChanged || r.Code == protocol.CodeNotifyMinBrokerIDChange {
 		return nil
@@ -106,9 +106,9 @@ func (a *Manager) Authorize(r *remoting.Request, need auth.Permission) error {
 	return a.gate.CheckMessage(context.Background(), &r.Command, r.Conn.Remote().Addr(), need)
 }
 
-// ResolveOffset returns a copy of the record at a physical offset that a client supplied, and the message in
-// it. Every handler that takes such an offset must use it: it proves that a record starts there (else
-// store.ErrNotFound), and that the sender has the permission that need returns for the message (else an auth.Error).
+// ResolveOffset returns a copy of the record at a physical offset that a client supplied, and the decoded message.
+// Every handler that takes such an offset must use ResolveOffset. The error is store.ErrNotFound if no record starts
+// at the offset, and an auth.Error if the sender lacks the permission that need returns for the message.
 func (a *Manager) ResolveOffset(
 	s *store.Store, r *remoting.Request, phys int64, need func(*protocol.Message) auth.Permission,
 ) ([]byte, *protocol.Message, error) {
@@ -163,8 +163,8 @@ func RejectIfDenied(r *remoting.Request, err error) bool {
 	return true
 }
 
-// isFromSuperuser reports whether a request comes from a superuser. Without authentication, a request
-// that names no user counts as one.
+// isFromSuperuser reports whether a request comes from a superuser. Without authentication, a request that names no
+// user counts as a superuser's.
 func (a *Manager) isFromSuperuser(r *remoting.Request) bool {
 	if a.authenticates {
 		return a.gate.AuthenticatedSuper(context.Background(), &r.Command) != nil
@@ -197,8 +197,8 @@ func (a *Manager) updateUser(r *remoting.Request) {
 	a.respond(r, a.users.Update(info))
 }
 
-// decodeUser decodes the user in a request. If there is none, or if the sender may not make it a superuser, it
-// responds with an error and ok is false.
+// decodeUser decodes the user in a request. If the request has no valid user, or if an ordinary user tries to create
+// a superuser, decodeUser responds with an error and ok is false.
 func (a *Manager) decodeUser(r *remoting.Request, notSuper string) (info protocol.UserInfo, ok bool) {
 	var h protocol.UserRequestHeader
 	_ = h.Decode(r.Fields)
@@ -240,9 +240,10 @@ func (a *Manager) respond(r *remoting.Request, err error) {
 	}
 }
 
-// replyUsers responds with body, which points to users. Only superusers, such as proxies, see the
-// passwords, and encrypted if the request is bound. Without authentication everybody sees them: anybody
-// could create a superuser, and a proxy that checks clients in the broker's place may be unknown here.
+// replyUsers responds with body, which points to users. With authentication, only superusers, such as proxies, see
+// the passwords, and the response is encrypted if the request is bound (see protocol.Command.BoundAt). Without
+// authentication everybody sees the passwords, for two reasons: anybody could create a superuser, and a proxy that
+// authenticates clients in the broker's place may be unknown to this broker.
 func (a *Manager) replyUsers(r *remoting.Request, users []protocol.UserInfo, body any) {
 	var reader *auth.User
 	if a.authenticates {

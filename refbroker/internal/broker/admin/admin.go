@@ -176,8 +176,8 @@ func (p *Processor) deleteExpiredLog(r *remoting.Request) {
 	r.Reply(r.Response())
 }
 
-// checkRocksDB handles CHECK_ROCKSDB_CQ_WRITE_PROGRESS. It reports that there is nothing to compare as an
-// error, because mqadmin prints no other text.
+// checkRocksDB handles CHECK_ROCKSDB_CQ_WRITE_PROGRESS. There is nothing to compare. The response reports this as a failed check,
+// because mqadmin prints the text only for failures.
 func checkRocksDB(r *remoting.Request) {
 	const failed = 3 // CHECK_ERROR
 	r.ReplyJSON(&protocol.CheckRocksDBResult{CheckStatus: failed, CheckResult: "the consume queues are files, none are in RocksDB"})

@@ -15,7 +15,7 @@ import (
 // attribute defines an attribute of topics or groups (Java: TopicAttributes, SubscriptionGroupAttributes).
 type attribute struct {
 	changeable bool     // after the topic or group was created
-	values     []string // those allowed; nil: any
+	values     []string // the allowed values; nil allows any
 	percent    bool     // the value is a whole number from 0 to 100
 }
 

@@ -100,8 +100,8 @@ func (p *Processor) relay(r *remoting.Request, fields protocol.Fields, body []by
 	}
 }
 
-// consumerStatus handles INVOKE_BROKER_TO_GET_CONSUMER_STATUS. It queries the offsets of one or all consumers
-// of a group, and omits those that do not respond.
+// consumerStatus handles INVOKE_BROKER_TO_GET_CONSUMER_STATUS. It queries the offsets of one or all consumers of a group,
+// and omits the consumers that do not respond.
 func (p *Processor) consumerStatus(r *remoting.Request, h *protocol.GetConsumerStatusRequestHeader) {
 	topic, group := h.Topic, h.Group
 	members := p.Clients.Consumers(group)
@@ -189,7 +189,7 @@ type resetQuery struct {
 	k      protocol.TopicGroup
 	time   int64 // ms since 1970; negative: to the end
 	queue  int32 // negative: all
-	offset int64 // of that queue; -1: by time
+	offset int64 // target offset in queue; -1: search by time
 }
 
 // resetOffsets returns the new offset of each queue.

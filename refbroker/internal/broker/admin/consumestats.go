@@ -58,8 +58,8 @@ func (p *Processor) consumeStats(r *remoting.Request, h *protocol.GetConsumeStat
 	r.ReplyJSON(&stats)
 }
 
-// statsTopics returns the topics for GET_CONSUME_STATS. Topics from a list are always included,
-// others only if the group may be consuming them.
+// statsTopics returns the topics for GET_CONSUME_STATS. Topics from a list are always included, other topics only if the group
+// may be consuming them.
 func (p *Processor) statsTopics(group, one, list string) []string {
 	names := strings.FieldsFunc(list, func(r rune) bool { return r == ';' })
 	if len(names) > 0 {

@@ -42,8 +42,8 @@ func (p *Processor) storeGroups(r *remoting.Request, all ...protocol.Subscriptio
 	r.Reply(r.Response())
 }
 
-// checkGroup returns why a group cannot be stored, or "". The name only has to be valid in a directory name,
-// because the group's topics contain it; administrators may use names that clients may not.
+// checkGroup returns why a group cannot be stored, or "". The group's name only has to be valid as part of a directory name,
+// because the names of the group's topics contain it. Administrators may therefore use names that are illegal for clients.
 func checkGroup(c *protocol.SubscriptionGroupConfig) string {
 	if name := c.GroupName; name == "" || len(name) > protocol.MaxGroupName || !store.IsValidDirName(name) {
 		return "the group name [" + name + "] is blank, too long or cannot be part of a file name"
@@ -55,7 +55,8 @@ func checkGroup(c *protocol.SubscriptionGroupConfig) string {
 	return ""
 }
 
-// alterGroupAttributes replaces the changes in the attributes of c with their result.
+// alterGroupAttributes applies the changes in c.Attributes to the group's current attributes, and stores the result in
+// c.Attributes.
 func (p *Processor) alterGroupAttributes(c *protocol.SubscriptionGroupConfig) (err error) {
 	if old := p.Groups.Get(c.GroupName); old != nil {
 		c.Attributes, err = alterAttributes(groupAttributes, old.Attributes, c.Attributes, true)

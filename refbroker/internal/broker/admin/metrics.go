@@ -220,8 +220,8 @@ type backlog struct {
 	age, readyAge             int64 // of the oldest unacknowledged and the oldest undelivered message, ms
 }
 
-// add adds the lag in a queue. As in Java, a group without an offset has none, because broadcast consumers keep
-// their offsets locally.
+// add adds the lag in a queue. As in Java, a group without an offset has no lag, because broadcast consumers keep their offsets
+// locally.
 func (l *backlog) add(p *Processor, k pop.QueueKey) {
 	end, popped := p.Store.MaxOffset(k.Topic, k.Queue), p.Pop.InFlight(k)
 	at := p.Offsets.Query(k.TopicGroup, k.Queue)
@@ -249,8 +249,8 @@ func (p *Processor) messageAge(k pop.QueueKey, offset int64) int64 {
 	return max(0, time.Now().UnixMilli()-stored)
 }
 
-// EstimateMatches estimates how many messages in the offsets [at, end) of a queue match the group's
-// subscription. As in Java, it samples the first ones and extrapolates.
+// EstimateMatches estimates how many messages in the offsets [at, end) of a queue match the group's subscription. As in Java, it
+// samples the first messages and extrapolates.
 func (p *Processor) EstimateMatches(k protocol.TopicGroup, queue int32, at, end int64) int64 {
 	if at >= end {
 		return 0

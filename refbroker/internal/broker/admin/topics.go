@@ -26,7 +26,8 @@ func (p *Processor) updateTopic(r *remoting.Request, h *protocol.CreateTopicRequ
 	r.Reply(r.Response())
 }
 
-// topicConfigOf returns the topic that h describes. If that is not valid, it responds with an error and returns false.
+// topicConfigOf returns the topic that h describes. If the topic is not valid, topicConfigOf responds with an error and returns
+// false.
 func (p *Processor) topicConfigOf(r *remoting.Request, h *protocol.CreateTopicRequestHeader) (protocol.TopicConfig, bool) {
 	c := protocol.NewTopicConfig(h.Topic)
 	c.ReadQueueNums, c.WriteQueueNums, c.Perm = h.ReadQueueNums, h.WriteQueueNums, h.Perm
@@ -48,8 +49,8 @@ func (p *Processor) topicConfigOf(r *remoting.Request, h *protocol.CreateTopicRe
 // RouteWait limits how long an admin request waits for the name servers to learn of its change.
 const RouteWait = 3 * time.Second
 
-// checkTopic returns the code and the reason if a topic cannot be created or changed as
-// requested. Its attributes are still in the form of changes.
+// checkTopic returns the code and the reason if a topic cannot be created or changed as requested. c.Attributes still holds the
+// requested changes ("+key" or "-key").
 func (p *Processor) checkTopic(c *protocol.TopicConfig) (protocol.ResponseCode, string) {
 	if remark := meta.TopicNameRemark(c.TopicName); remark != "" {
 		return protocol.RespInvalidParameter, remark
@@ -76,7 +77,8 @@ func (p *Processor) checkTopic(c *protocol.TopicConfig) (protocol.ResponseCode, 
 // MaxQueues limits the queues of a topic on one broker, because some responses have an entry for each.
 const MaxQueues = 1 << 16
 
-// alterTopicAttributes replaces the changes in the attributes of c with their result.
+// alterTopicAttributes applies the changes in c.Attributes to the topic's current attributes, and stores the result in
+// c.Attributes.
 func (p *Processor) alterTopicAttributes(c *protocol.TopicConfig) (err error) {
 	if old := p.Topics.Get(c.TopicName); old != nil {
 		c.Attributes, err = alterAttributes(topicAttributes, old.Attributes, c.Attributes, true)
@@ -86,8 +88,8 @@ func (p *Processor) alterTopicAttributes(c *protocol.TopicConfig) (err error) {
 	return err
 }
 
-// updateTopicList handles UPDATE_AND_CREATE_TOPIC_LIST. Unlike Java's, it does not drop the whole list if one
-// topic is unchanged.
+// updateTopicList handles UPDATE_AND_CREATE_TOPIC_LIST. Unlike Java's handler, it does not drop the whole list if one topic is
+// unchanged.
 func (p *Processor) updateTopicList(r *remoting.Request, body *protocol.TopicConfigList) {
 	for i := range body.TopicConfigList {
 		if code, remark := p.checkTopic(&body.TopicConfigList[i]); code != protocol.RespSuccess {
@@ -108,8 +110,8 @@ func (p *Processor) updateTopicList(r *remoting.Request, body *protocol.TopicCon
 	r.Reply(r.Response())
 }
 
-// deleteTopic handles DELETE_TOPIC_IN_BROKER. It succeeds if there is no such topic, because Java's
-// mqadmin sends it to all masters of a cluster and stops at the first error. So does deleteGroup.
+// deleteTopic handles DELETE_TOPIC_IN_BROKER. It succeeds if there is no such topic, because Java's mqadmin sends the request to
+// all masters of a cluster and stops at the first error. deleteGroup tolerates a missing group for the same reason.
 func (p *Processor) deleteTopic(r *remoting.Request, h *protocol.TopicRequestHeader) {
 	name := h.Topic
 	switch {
@@ -127,7 +129,7 @@ func (p *Processor) deleteTopic(r *remoting.Request, h *protocol.TopicRequestHea
 			retry := protocol.PopTopic(protocol.PopRetryV1, name, group)
 			if !p.sharesRetryTopic(protocol.TopicGroup{Topic: name, Group: group}) {
 				names = append(names, retry)
-			} else if p.Topics.Get(retry) != nil { // other groups still use it; this one skips its messages
+			} else if p.Topics.Get(retry) != nil { // other groups still use the topic; this group skips its messages
 				p.Offsets.Commit(protocol.TopicGroup{Topic: retry, Group: group}, 0, p.Store.MaxOffset(retry, 0))
 			}
 		}
@@ -143,15 +145,17 @@ type deletion struct {
 	names []string
 }
 
-// deletionQueue collects the deletions that arrive while one thread works on earlier ones. They do not hold a thread,
-// so a batch can be larger than the pool. Saving the table for each of 10,000 topics would take minutes.
+// deletionQueue collects the deletions that arrive while a worker is processing earlier deletions. Batching matters because
+// saving the topic table once for each of 10,000 topics would take minutes. Queued deletions do not occupy a thread, so a batch
+// can be larger than the pool.
 type deletionQueue struct {
 	mu      sync.Mutex
 	waiting []deletion
 	busy    bool
 }
 
-// add queues d, or returns it if the caller is to work. The caller then calls next until that returns nothing.
+// add enqueues d if a worker is active. Otherwise the caller becomes the worker: add returns d as the first batch, and the caller
+// must then call next until next returns an empty batch.
 func (q *deletionQueue) add(d deletion) []deletion {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -210,11 +214,12 @@ func (p *Processor) dropTopicData(name string) error {
 // allTopics handles GET_ALL_TOPIC_CONFIG.
 func (p *Processor) allTopics(r *remoting.Request, h *protocol.GetAllTopicConfigRequestHeader) {
 	if p.Topics.IsLost() && (p.Config.Get().EnableControllerMode || p.Store.MaxPhysical() > 0) {
-		// Other replicas would delete the topics that are not listed, or take this table for a complete one.
+		// Other replicas would delete the topics that are not listed, or would treat this table as complete.
 		r.Error(protocol.RespSystemError, "this broker has lost topics.json, and has not copied it from another replica yet")
 		return
 	}
-	// Before the topics: a slave checks this version only once, and must have the topics by then.
+	// Read the mappings before the topics. A slave applies each version of the mappings only once, and must already have their
+	// topics at that time.
 	mappings, mappingVersion := p.Topics.Mappings()
 	all, version := p.Topics.Snapshot()
 	page := meta.Page(*h, version, all)
@@ -247,8 +252,8 @@ func (p *Processor) systemTopicList(r *remoting.Request) {
 	r.ReplyJSON(&protocol.TopicList{TopicList: p.Topics.SystemTopics()})
 }
 
-// updateStaticTopic handles UPDATE_AND_CREATE_STATIC_TOPIC. It responds after all messages sent under the old
-// mapping are dispatched, so a consumer that reaches the end of a part has seen all of it.
+// updateStaticTopic handles UPDATE_AND_CREATE_STATIC_TOPIC. It responds after all messages sent under the old mapping are
+// dispatched, so a consumer that reaches the end of a part has seen all messages of that part.
 func (p *Processor) updateStaticTopic(r *remoting.Request, h *protocol.CreateTopicRequestHeader) {
 	c, ok := p.topicConfigOf(r, h)
 	if !ok {
@@ -309,6 +314,7 @@ func (p *Processor) sharesRetryTopic(k protocol.TopicGroup) bool {
 			return true
 		}
 	}
-	// Any send to the topic creates a group of that name.
+	// A send-back retry topic of that name counts only if its group has an offset there, because any send to the topic creates
+	// the group.
 	return p.Offsets.Query(protocol.TopicGroup{Topic: meta.RetryTopic(name), Group: name}, 0) >= 0
 }

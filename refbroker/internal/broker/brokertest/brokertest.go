@@ -31,7 +31,8 @@ func Config(dir string) config.Config {
 	return c
 }
 
-// OwnAddress returns a change that gives a broker the usual ports on an OwnHost, so that they are free when it restarts.
+// OwnAddress returns a change that gives a broker the usual ports on an OwnHost, so that the ports are still free when the broker
+// restarts.
 func OwnAddress(t *testing.T) func(*config.Config) {
 	host := OwnHost(t)
 	return func(c *config.Config) {

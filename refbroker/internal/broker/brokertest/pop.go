@@ -8,8 +8,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// PopFields returns the fields of a pop from any queue, from the first message on. more has
-// keys and values that replace them.
+// PopFields returns the fields of a pop from any queue, from the first message on. more holds alternating keys and values
+// that override the default fields.
 func PopFields(group, topic string, more ...string) protocol.Fields {
 	f := Fields("consumerGroup", group, "topic", topic, "queueId", "-1", "maxMsgNums", "32", "invisibleTime", "60000",
 		"pollTime", "0", "bornTime", "0", "initMode", "0")

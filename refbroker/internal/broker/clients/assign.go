@@ -126,8 +126,8 @@ func allocateByCircle(member string, queues []protocol.MessageQueue, members []s
 	return mine
 }
 
-// allocatePop gives a member its own queues and those of the next sharing members. Without a limit it gives it
-// queue -1, meaning any queue, of each broker.
+// allocatePop gives a member its own queues and the queues of the next members; sharing is the number of these members. If
+// sharing is not positive or includes all other members, the member gets queue -1 (any queue) of each broker instead.
 func allocatePop(
 	allocate allocator, member string, queues []protocol.MessageQueue, members []string, sharing int,
 ) []protocol.MessageQueue {

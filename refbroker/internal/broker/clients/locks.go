@@ -84,8 +84,8 @@ func (l *QueueLocks) lock(group, client string, queues []protocol.MessageQueue) 
 	return got, err
 }
 
-// sweep removes expired locks and measures the others. It builds new maps, because a map keeps
-// the memory of deleted entries. The caller holds mu.
+// sweep removes expired locks and measures the memory of the remaining locks. It builds new maps, because a map keeps the memory
+// of deleted entries. The caller holds mu.
 func (l *QueueLocks) sweep(now time.Time) {
 	groups, size := map[string]map[protocol.MessageQueue]lockHolder{}, 0
 	for group, held := range l.groups {
@@ -143,7 +143,7 @@ func (l *QueueLocks) DropGroup(group string) {
 // lockQueues handles LOCK_BATCH_MQ: it responds with the queues that the client holds now.
 func (m *Manager) lockQueues(r *remoting.Request, body *protocol.LockBatchBody) {
 	got, err := m.Locks.lock(body.ConsumerGroup, body.ClientID, body.MQSet)
-	if err != nil && len(got) == 0 { // otherwise the client has to learn which locks it holds
+	if err != nil && len(got) == 0 { // if some locks were granted, the client must learn which
 		r.Error(protocol.RespSystemError, err.Error())
 		return
 	}
@@ -157,9 +157,9 @@ func (m *Manager) lockQueues(r *remoting.Request, body *protocol.LockBatchBody) 
 // replicaLockTimeout is how long a consumer waits for the locks of the other replicas.
 const replicaLockTimeout = time.Second
 
-// lockOnQuorum requests the locks that the client holds here from the other replicas, and returns those that a
-// majority of totalReplicas has granted. A new master is probably in that majority, and so does not give the
-// queue to a second consumer.
+// lockOnQuorum asks the other replicas for the locks that the client holds on this broker, and returns the queues that a majority
+// of totalReplicas has granted. A new master is probably part of that majority, and so does not give the queue to a second
+// consumer.
 func (m *Manager) lockOnQuorum(body protocol.LockBatchBody, held []protocol.MessageQueue) []protocol.MessageQueue {
 	quorum := m.Config.Get().TotalReplicas/2 + 1
 	if quorum <= 1 || len(held) == 0 {

@@ -103,9 +103,9 @@ func (m *Manager) heartbeat(r *remoting.Request) {
 	}()
 }
 
-// joinConsumers adds a client to a consumer group, and creates the group's retry topic. changed reports whether
-// the fingerprint differs from the group's last one, and created whether the topic is new. err is the limit
-// that excluded the group or one of its filters.
+// joinConsumers adds a client to a consumer group, and creates the group's retry topic. changed reports whether the
+// fingerprint differs from the group's last fingerprint, and created whether the topic is new. err reports that a limit
+// left no room for the group or for one of its filters.
 func (m *Manager) joinConsumers(
 	member Member, data *protocol.HeartbeatData, c *protocol.ConsumerData,
 ) (changed, created bool, err error) {
@@ -114,8 +114,8 @@ func (m *Manager) joinConsumers(
 	}
 	last, known := m.Registry.fingerprintOf(c.GroupName)
 	keep := data.HeartbeatFingerprint != 0 && data.WithoutSub
-	// A restarted broker does not know the group's subscriptions. A client that has left them
-	// out then has to send them again.
+	// A restarted broker does not know the group's subscriptions. If the heartbeat omits them, changed tells the client
+	// to send them again.
 	changed = known && last != data.HeartbeatFingerprint || !known && keep
 	g := m.Groups.GetOrCreate(c.GroupName)
 	if g == nil {
@@ -171,7 +171,7 @@ func (m *Manager) checkClientConfig(r *remoting.Request) {
 }
 
 // notifyMembers notifies the consumers of a group that its members have changed, so that they rebalance. With
-// realTimeNotifyConsumerChange=false it defers that to FlushNotifications.
+// realTimeNotifyConsumerChange=false it defers the notification to FlushNotifications.
 func (m *Manager) notifyMembers(group string, conns []*remoting.Conn) {
 	switch cfg := m.Config.Get(); {
 	case !cfg.NotifyConsumerIDsChanged:

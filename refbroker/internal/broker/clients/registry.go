@@ -24,7 +24,7 @@ const (
 // Member is a connected client, as a member of one group.
 type Member struct {
 	ID            string
-	User          string // access key of its heartbeat; empty if that is not signed
+	User          string // access key of the member's heartbeat; empty if the heartbeat is not signed
 	Conn          *remoting.Conn
 	Language      protocol.Language
 	Version       int32
@@ -48,8 +48,8 @@ type consumerGroup struct {
 
 // Registry holds all producers and consumers that have sent a heartbeat.
 //
-// When the members or the subscribed topics of a group change, it calls notify with the group's connections,
-// without holding its lock.
+// When the members or the subscribed topics of a group change, the Registry calls notify with the group's connections, without
+// holding its lock.
 type Registry struct {
 	Memory budget.Table // of the cached inline subscriptions; members count against their connection
 
@@ -61,7 +61,7 @@ type Registry struct {
 	consumers     map[string]*consumerGroup
 	producers     map[string]map[*remoting.Conn]*Member
 	replies       map[string]*Member                         // recipient of replies, by producer's client id
-	lastHeartbeat map[*remoting.Conn]time.Time               // removeConn runs when one of these closes
+	lastHeartbeat map[*remoting.Conn]time.Time               // removeConn runs when one of these connections closes
 	memberships   map[*remoting.Conn]map[membership]int64    // each connection's groups, and the bytes charged for them
 	producing     map[producerID]int                         // number of producer groups
 	inline        map[protocol.TopicGroup]*meta.Subscription // subscriptions from pull requests, not from heartbeats
@@ -82,12 +82,12 @@ type producerID struct {
 
 // Bytes charged to the memory budget, excluding strings.
 const (
-	MemberCost       = 768 // with a group of its own
+	MemberCost       = 768 // assumes that the member is alone in its group
 	subscriptionCost = 384
 	tagCost          = 48
 )
 
-// MaxGroupsPerConn limits the groups of one connection, and so the work under mu when it ends.
+// MaxGroupsPerConn limits the groups of one connection, and so the work under mu when the connection closes.
 const MaxGroupsPerConn = 10_000
 
 func newRegistry(now func() time.Time, notify func(string, []*remoting.Conn)) *Registry {
@@ -103,12 +103,12 @@ func newRegistry(now func() time.Time, notify func(string, []*remoting.Conn)) *R
 // inlineTTL is how long the subscription of a pull request is kept for the statistics.
 const inlineTTL = 10 * time.Minute
 
-// maxCachedExpression is the length of the longest expression that is kept, in bytes. A longer one
-// lives only as long as its request, which the memory budget covers.
+// maxCachedExpression is the length of the longest expression that is kept, in bytes. A longer expression lives only as long as
+// its request, which the memory budget covers.
 const maxCachedExpression = 8 << 10
 
-// recordHeartbeat records a heartbeat. If it is the connection's first, the caller must arrange for removeConn
-// to run when the connection closes. The caller holds mu.
+// recordHeartbeat records a heartbeat. If this is the connection's first heartbeat, the caller must arrange for removeConn to run
+// when the connection closes. The caller holds mu.
 func (t *Registry) recordHeartbeat(c *Member) (first bool) {
 	_, known := t.lastHeartbeat[c.Conn]
 	t.lastHeartbeat[c.Conn] = c.lastHeartbeat
@@ -159,8 +159,8 @@ func (t *Registry) removeMembership(conn *remoting.Conn, g membership) {
 	}
 }
 
-// register adds a member to a consumer group, and reports whether it is new or the group's topics
-// have changed. With keepSubscriptions, an empty data.SubscriptionDataSet changes nothing.
+// register adds a member to a consumer group, and reports whether the member is new or the group's topics have changed. With
+// keepSubscriptions, an empty data.SubscriptionDataSet changes nothing.
 func (t *Registry) register(c Member, data *protocol.ConsumerData, fingerprint int32, keepSubscriptions, notify bool) bool {
 	t.mu.Lock()
 	g := t.consumers[data.GroupName]
@@ -196,8 +196,8 @@ func (t *Registry) register(c Member, data *protocol.ConsumerData, fingerprint i
 	return changed
 }
 
-// subscribe makes subs the subscriptions of the group, and reports whether the set of topics has
-// changed. It replaces a subscription only by one with a larger version.
+// subscribe makes subs the subscriptions of the group, and reports whether the set of topics has changed. An existing
+// subscription is replaced only if the new subscription has a larger version.
 func (g *consumerGroup) subscribe(subs []protocol.SubscriptionData) bool {
 	changed := false
 	wanted := make(map[string]bool, len(subs))
@@ -247,8 +247,8 @@ func (t *Registry) registerProducer(group string, c Member) {
 	}
 }
 
-// ReplyConn returns the connection for replies to a client: the one of its last heartbeat as a
-// producer, or nil if it has no producer.
+// ReplyConn returns the connection for replies to a client. That is the connection of the client's last heartbeat as a producer,
+// or nil if the client has no producer.
 func (t *Registry) ReplyConn(id string) *remoting.Conn {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -296,7 +296,7 @@ func (t *Registry) unregister(group string, conn *remoting.Conn, notify bool) {
 	}
 }
 
-// leaveConsumers removes a connection from a group, and returns the remaining ones. The caller holds mu.
+// leaveConsumers removes a connection from a group, and returns the group's remaining connections. The caller holds mu.
 func (t *Registry) leaveConsumers(g *consumerGroup, conn *remoting.Conn) (left []*remoting.Conn, removed bool) {
 	if g == nil || g.clients[conn] == nil {
 		return nil, false
@@ -330,7 +330,7 @@ func (t *Registry) removeConn(conn *remoting.Conn) {
 	t.removeWhere(conn, func(*Member) bool { return true })
 }
 
-// removeWhere removes a connection from the groups in which ended is true for it.
+// removeWhere removes a connection from each group in which ended returns true for the connection's Member.
 func (t *Registry) removeWhere(conn *remoting.Conn, ended func(*Member) bool) {
 	type change struct {
 		group string
@@ -367,9 +367,9 @@ func (t *Registry) removeWhere(conn *remoting.Conn, ended func(*Member) bool) {
 	}
 }
 
-// Expire removes the members whose last heartbeat was before limit. It closes their connection only if no other
-// group has had a heartbeat on it since: client-go does not unregister when one of several consumers or
-// producers in a process stops, and the others still use the connection.
+// Expire removes the members whose last heartbeat was before limit. It closes a member's connection only if the connection has
+// had no heartbeat for any group since limit. The reason is that client-go does not unregister when one of several consumers or
+// producers in a process stops, while the others still use the connection.
 func (t *Registry) Expire(limit time.Time) {
 	var expired, idle []*remoting.Conn
 	t.mu.Lock()
@@ -514,8 +514,8 @@ func (t *Registry) GroupsOf(topic string) []string {
 	return names
 }
 
-// MayConsume reports whether a group may be consuming a topic: its heartbeats or pulls subscribe to it, or its
-// heartbeats name no topic at all, like those of consumers that assign their own queues.
+// MayConsume reports whether a group may be consuming a topic. This is true if the group is offline, if its heartbeats or pulls
+// subscribe to the topic, or if its heartbeats name no topic at all, as with consumers that assign their own queues.
 func (t *Registry) MayConsume(k protocol.TopicGroup) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

@@ -16,8 +16,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// HostPort joins a host and a port. The host may be an IPv6 address in brackets, because Java
-// needs them in brokerIP1 and brokerIP2.
+// HostPort joins a host and a port. The host may be an IPv6 address in brackets, because Java needs the brackets in
+// brokerIP1 and brokerIP2.
 func HostPort(host string, port uint16) string {
 	return net.JoinHostPort(BareHost(host), strconv.Itoa(int(port)))
 }
@@ -27,10 +27,10 @@ func BareHost(host string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
 }
 
-// localAddress returns the address at which other hosts most likely reach this one, in Java's form.
+// localAddress returns the address at which other hosts most likely reach this host, in Java's form.
 func localAddress() string {
 	var likely, others []netip.Addr
-	links, _ := net.Interfaces() // without any, chooseAddress returns the loopback address
+	links, _ := net.Interfaces() // without interfaces, chooseAddress returns the loopback address
 	for _, link := range links {
 		_, err := os.Stat("/sys/class/net/" + link.Name + "/bridge")
 		switch {
@@ -74,10 +74,10 @@ func addressesOf(link *net.Interface) []netip.Addr {
 	return all
 }
 
-// chooseAddress returns the address to advertise. Among likely, the addresses of routable interfaces, it
-// prefers the last public IPv4 address (as Java does), then the first private one, then the first IPv6 address.
-// If there is none, for example because the network card is part of a bridge, it chooses among others. The last
-// resort is the loopback address.
+// chooseAddress returns the address to advertise. Among likely, the addresses of routable interfaces, it prefers the last
+// public IPv4 address (as Java does), then the first private IPv4 address, then the first IPv6 address. If likely has no
+// usable address, for example because the network card is part of a bridge, it chooses among others. The last resort is
+// the loopback address.
 func chooseAddress(likely, others []netip.Addr) netip.Addr {
 	best, rank := netip.AddrFrom4([4]byte{127, 0, 0, 1}), 0
 	for _, a := range likely {
@@ -123,8 +123,8 @@ func (s *LocateSettings) ListedAt() (server, page string) {
 	return cmp.Or(s.AddressServer, s.DomainOption), cmp.Or(s.AddressServerPage, s.SubgroupOption)
 }
 
-// FindNameServers returns the addresses of the name servers, and an error if some could not be resolved. known
-// caches the last addresses of each name, which stand in while its lookup fails.
+// FindNameServers returns the addresses of the name servers, and an error if some could not be resolved. known caches the
+// last addresses of each name, which are used while the name's lookup fails.
 func (c *Config) FindNameServers(ctx context.Context, find Resolver, known map[string][]string) ([]string, error) {
 	named := protocol.SplitList(c.NamesrvAddr, ";")
 	switch {
@@ -151,8 +151,8 @@ func (c *Config) FindControllers(ctx context.Context, find Resolver, known map[s
 // Resolver returns the addresses of a host.
 type Resolver func(ctx context.Context, host string) ([]string, error)
 
-// preferIPv4 returns only the IPv4 addresses of a host that has both kinds. A master needs responses from a
-// majority of the controllers, so each must count once.
+// preferIPv4 returns only the IPv4 addresses of a host that has both kinds. A master needs responses from a majority of
+// the controllers, so each controller must count only once.
 func (resolve Resolver) preferIPv4(ctx context.Context, host string) ([]string, error) {
 	all, err := resolve(ctx, host)
 	if v4 := slices.DeleteFunc(slices.Clone(all), func(ip string) bool { return strings.Contains(ip, ":") }); len(v4) > 0 {

@@ -112,7 +112,7 @@ type Config struct {
 	DisableSlowGroups           bool  `conf:"disableConsumeIfConsumerReadSlowly"`
 	ConsumerFallBehindThreshold int64 `conf:"consumerFallbehindThreshold"` // bytes of the log
 
-	MaxErrorRateOfBloomFilter  int   `conf:"maxErrorRateOfBloomFilter"` // percent; with the next one sets bitMapLengthConsumeQueueExt
+	MaxErrorRateOfBloomFilter  int   `conf:"maxErrorRateOfBloomFilter"` // percent; see Config.Bloom
 	ExpectConsumerNumUseFilter int   `conf:"expectConsumerNumUseFilter"`
 	FilterDataCleanTimeSpan    int64 `conf:"filterDataCleanTimeSpan"`
 
@@ -235,8 +235,8 @@ func Default() Config {
 	return c
 }
 
-// Validate returns an error for the first setting with which the broker cannot start. It also
-// normalizes the others, such as the role and id in controller mode.
+// Validate returns an error for the first setting with which the broker cannot start. It also normalizes some settings, such as
+// the role and id in controller mode.
 func (c *Config) Validate() error {
 	if err := c.setInitialRole(); err != nil {
 		return err
@@ -329,8 +329,8 @@ func defaultPopSettings() PopSettings {
 	}
 }
 
-// RetryTopicVersions returns the versions of retry topics to pop from. After a change of the setting,
-// messages are still in the topic with the other name.
+// RetryTopicVersions returns the versions of retry topics to pop from. After a change of enableRetryTopicV2, messages are still
+// in the topic with the other name.
 func (s *PopSettings) RetryTopicVersions() []int32 {
 	if s.RetryTopicV2 && !s.RetrieveV1 {
 		return []int32{protocol.PopRetryV2}
@@ -352,8 +352,8 @@ func defaultColdReadSettings() ColdReadSettings {
 	return ColdReadSettings{CgColdReadThreshold: 3 << 20, GlobalColdReadThreshold: 100 << 20, UsePIDColdCtrStrategy: true}
 }
 
-// RocksDBSettings make Java keep parts of a broker's state in RocksDB. This broker rejects them: it reads only
-// the files, and would start without the topics, offsets or popped messages that the store has.
+// RocksDBSettings make Java keep parts of a broker's state in RocksDB. This broker rejects these settings, because it cannot read
+// RocksDB, and would start without the topics, offsets or popped messages that the store has.
 type RocksDBSettings struct {
 	StoreType            string `conf:"storeType"`                  // defaultRocksDB is rejected
 	ConfigManagerVersion string `conf:"configManagerVersion"`       // v2 is rejected
@@ -389,8 +389,8 @@ func (c *Config) Bloom() (filter.Bloom, error) {
 	return b, nil
 }
 
-// isValidNodeName reports whether a name is valid for a broker or a cluster. It is also a topic, and so must be
-// a valid directory name. It must not contain spaces, which separate the parts of message handles.
+// isValidNodeName reports whether a name is valid for a broker or a cluster. The name is also used as a topic, and so must be a
+// valid directory name. It must not contain spaces, which separate the parts of message handles.
 func isValidNodeName(name string) bool {
 	return store.IsValidDirName(name) && len(name) <= protocol.MaxTopicName && !strings.Contains(name, " ")
 }

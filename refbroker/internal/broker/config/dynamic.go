@@ -7,8 +7,8 @@ import (
 	"rmqbench/refbroker/internal/conf"
 )
 
-// DynamicKeys are the settings that a running broker applies; see conf.Live. Access control is not among them,
-// because permission to update the config is not permission to admit others.
+// DynamicKeys are the settings that a running broker applies; see conf.Live. Access control is not among them, because permission
+// to update the config must not include permission to grant access to other users.
 var DynamicKeys = strings.Fields(strings.Join([]string{
 	// Addresses and roles. Package admin applies these, and limits the changes of role.
 	`brokerIP1 listenPort advertisedPort brokerPermission brokerRole brokerId namesrvAddr fetchNameSrvAddrByDnsLookup
@@ -54,8 +54,8 @@ var DynamicKeys = strings.Fields(strings.Join([]string{
 	totalReplicas slaveSyncInterval askMasterForHaAddress handOverOnShutdown`,
 }, " "))
 
-// UpdateCheck returns the validation for config updates at run time. It rejects the changes of DynamicKeys that
-// would have no effect in this broker. current must still return the settings of the start when UpdateCheck is called.
+// UpdateCheck returns the validation for config updates at run time. It rejects the changes of DynamicKeys that would have no
+// effect in this broker. When UpdateCheck itself is called, current must still return the settings with which the broker started.
 func UpdateCheck(current func() *Config) func(*Config) error {
 	first := current()
 	return func(next *Config) error {

@@ -8,10 +8,10 @@ import (
 
 // Pools run the handlers that may block, and so cannot run in the connection's reader.
 type Pools struct {
-	// Send runs the requests other than sends that store messages, so that a stalled disk delays no others.
+	// Send runs the requests other than sends that store messages, so that a stalled disk delays no other kind of request.
 	Send, Pull, LitePull, Query, Heartbeat, ClientManage, ConsumerManage, Admin, LoadBalance, EndTransaction, Reply *remoting.Pool
-	// Bulk runs the admin requests that copy or fill a whole table. The memory budget cannot count a copy before it
-	// exists, so only bulkThreads of them run at a time.
+	// Bulk runs the admin requests that copy or fill a whole table. The memory budget cannot count a copy before the copy exists,
+	// so only bulkThreads such requests run at a time.
 	Bulk *remoting.Pool
 }
 

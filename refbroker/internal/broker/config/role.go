@@ -37,16 +37,16 @@ type RoleSettings struct {
 	LockInStrictMode bool `conf:"lockInStrictMode"` // a queue lock needs a majority of totalReplicas
 	TotalReplicas    int  `conf:"totalReplicas"`
 
-	// SlaveSyncInterval is how often a slave copies its master's tables: topics, groups,
-	// offsets and the timer's state. Java does that every 10 s with controllers, and every minute without.
+	// SlaveSyncInterval is how often a slave copies its master's tables: topics, groups, offsets and the timer's state. Java
+	// copies them every 10 s with controllers, and every minute without.
 	SlaveSyncInterval int64 `conf:"slaveSyncInterval"`
 	// AskMasterForHaAddress makes a slave request the HA address from its master. Java's slave waits for the
 	// response to its next registration, up to 30 s.
 	AskMasterForHaAddress bool `conf:"askMasterForHaAddress"`
-	// HandOverOnShutdown makes a master hand over to another one before it stops.
+	// HandOverOnShutdown makes a master hand its role over to a replica before it stops.
 	HandOverOnShutdown bool `conf:"handOverOnShutdown"`
-	// FenceWithoutControllers makes a master stop acknowledging messages as soon as the
-	// controllers may have elected another one.
+	// FenceWithoutControllers makes a master stop acknowledging messages as soon as the controllers may have elected another
+	// master.
 	FenceWithoutControllers bool `conf:"fenceWithoutControllers"`
 }
 
@@ -135,7 +135,7 @@ func (c *Config) CanEscape() bool {
 	return c.EnableSlaveActingMaster && (c.EnableRemoteEscape || len(c.ContainerPeers()) > 0)
 }
 
-// ExpectedReplicas returns how many replicas the settings show the group to have at least, this broker included.
+// ExpectedReplicas returns the minimum number of replicas that the settings imply for the group, including this broker.
 func (c *Config) ExpectedReplicas() int {
 	if c.EnableControllerMode || c.BrokerRole == RoleSlave || c.BrokerRole == RoleSyncMaster {
 		return max(c.TotalReplicas, c.InSyncReplicas, 2)

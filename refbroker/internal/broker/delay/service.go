@@ -22,10 +22,9 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Service delivers messages with a delay level. They wait in SCHEDULE_TOPIC_XXXX, which has one queue per
-// level, and whose consume queues hold the delivery time in place of the tags code. All messages of a queue
-// have the same delay, so they are due in order. Each level sleeps until its next message is due, and then
-// appends it to its original topic.
+// Service delivers messages with a delay level. The messages wait in SCHEDULE_TOPIC_XXXX, which has one queue per level, and
+// whose consume queues hold the delivery time in place of the tags code. All messages of a queue have the same delay, so they are
+// due in order. Each level sleeps until its next message is due, and then appends that message to its original topic.
 //
 // Unlike Java, a level never skips a message that could not be stored. Offsets are saved periodically, so after
 // a crash some messages are delivered twice.
@@ -63,7 +62,7 @@ type level struct {
 	next   atomic.Int64  // offset in the queue
 	wakeup chan struct{} // signals a new message
 
-	// The messages before cappedEnd are due at cappedAt at the latest; see waitFor. Only runLevel uses them.
+	// The messages before cappedEnd are due at cappedAt at the latest; see waitFor. Only runLevel uses these two fields.
 	cappedEnd int64
 	cappedAt  time.Time
 }
@@ -74,8 +73,8 @@ const (
 	maxRetryDelay = 5 * time.Second
 )
 
-// New returns a Service for messageDelayLevel, or an error if that is malformed. It calls count with each
-// delivered message. Call Restore before Run.
+// New returns a Service for messageDelayLevel, or an error if the setting is malformed. It calls count with each delivered
+// message. Call Restore before Run.
 func New(
 	fs vfs.FS, cfg *config.Config, log *slog.Logger, messages Store, count func(topic string, res *store.PutResult),
 ) (*Service, error) {
@@ -97,8 +96,8 @@ func New(
 // MaxLevel returns the highest delay level. The lowest is 1.
 func (s *Service) MaxLevel() int { return len(s.levels) }
 
-// Divert changes the topic and queue of a message to those of its level, and adds
-// properties with the original ones. It only appends to properties.
+// Divert redirects a message to the queue of its delay level in SCHEDULE_TOPIC_XXXX. It appends the original topic and queue to
+// properties, and returns the result. The existing properties are not changed.
 func (s *Service) Divert(m *protocol.Message, properties []byte, delayLevel int) []byte {
 	properties = protocol.AppendProperty(properties, protocol.PropRealTopic, m.Topic)
 	var number [12]byte
@@ -124,8 +123,9 @@ func (s *Service) Run(stop <-chan struct{}) {
 	}
 }
 
-// ClampOffsets corrects the offsets that are outside their queues. It saves them, because after a restart a queue may have
-// grown past its old offset, and the messages before that would be skipped. Call it before Run, and before messages are accepted.
+// ClampOffsets corrects the offsets that are outside their queues. It saves the corrected offsets at once. Otherwise a queue
+// might grow past its old offset, and after a restart the messages before that offset would be skipped. Call it before Run, and
+// before messages are accepted.
 func (s *Service) ClampOffsets() error {
 	moved := false
 	for i := range s.levels {
@@ -179,15 +179,15 @@ func (s *Service) runLevel(i int, stop <-chan struct{}) {
 // idleWait is how long a level without messages sleeps, unless a new message wakes it.
 const idleWait = time.Minute
 
-// deliverDue stores the messages that are due, waits until disk and replicas have them, and
-// returns the time until the next one is due.
+// deliverDue stores the messages that are due, waits until disk and replicas have them, and returns the time until the next
+// message is due.
 func (s *Service) deliverDue(i int, stop <-chan struct{}) (time.Duration, error) {
 	l := &s.levels[i]
 	for !task.Stopped(stop) {
 		d := delivery{s: s, level: i, at: l.next.Load()}
 		err := d.run()
 		if d.pending && !s.awaitDurable(d.end, stop) {
-			return 0, nil // the next master delivers them
+			return 0, nil // the next master delivers these messages
 		}
 		if d.at > l.next.Load() {
 			l.next.Store(d.at)
@@ -203,8 +203,8 @@ func (s *Service) deliverDue(i int, stop <-chan struct{}) (time.Duration, error)
 // stopGrace is how long a stopped level waits until the replicas have its last messages.
 const stopGrace = 200 * time.Millisecond
 
-// awaitDurable waits until the log up to end is on the replicas, and its flush has succeeded or failed. It
-// returns false if the level is stopped before the replicas have it.
+// awaitDurable waits until the log up to end is on the replicas, and its flush has succeeded or failed. It returns false if the
+// level is stopped before the replicas have that part of the log.
 func (s *Service) awaitDurable(end int64, stop <-chan struct{}) bool {
 	for {
 		done := make(put.StatusChan, 1)
@@ -245,7 +245,7 @@ type delivery struct {
 	count int
 
 	end     int64 // of the last record
-	pending bool  // disk or replicas may not have it yet
+	pending bool  // disk or replicas may not have the last record yet
 	wait    time.Duration
 }
 
@@ -273,9 +273,9 @@ func (d *delivery) run() error {
 	return nil
 }
 
-// waitFor returns how long the next message has to wait, given its delivery time in ms. More than the level's delay
-// means that the clock was set back. The age of the queued messages is then unknown, so they wait for the whole
-// delay on the monotonic clock. Java delivers them at once.
+// waitFor returns how long the next message has to wait, given its delivery time in ms. A wait longer than the level's delay
+// means that the clock was set back. The age of the queued messages is then unknown, so they wait for the whole delay on the
+// monotonic clock. Java delivers them at once.
 func (d *delivery) waitFor(due int64) time.Duration {
 	l, wait := &d.s.levels[d.level], time.Until(time.UnixMilli(due))
 	if wait > l.delay && d.at >= l.cappedEnd {
@@ -363,8 +363,8 @@ func (s *Service) Snapshot() protocol.DelayOffsetTable {
 	return f
 }
 
-// Save writes delayOffset.json if it has changed. It flushes the log first: otherwise a crash could lose
-// delivered messages that the file has already passed.
+// Save writes delayOffset.json if it has changed. It flushes the log first: otherwise a crash could lose messages that the file
+// already counts as delivered.
 func (s *Service) Save() error {
 	return jsonfile.SaveIfDirty(&s.mu, &s.dirty, func() error {
 		f := s.Snapshot()

@@ -8,7 +8,8 @@
 //
 // # Locks
 //
-// All tables are safe for concurrent use. Each has a lock for its memory, and calls nothing outside the
-// package while it holds that lock. Topics and Groups have a second lock, which a change holds until the file
-// is written, so readers never wait for the disk. Changes that queue for it share one write.
+// All tables are safe for concurrent use. Each table has a lock for its memory, and calls no other part of
+// the broker while it holds that lock. Topics and Groups have a second lock, which a change holds until the
+// file is written, so readers never wait for the disk. Changes that queue for the second lock share one
+// write.
 package meta

@@ -22,11 +22,11 @@ const (
 
 	// FilterSaveInterval is how often the filters are persisted, as in Java.
 	FilterSaveInterval = 10 * time.Second
-	deadSinceLoad      = 30 * time.Second // loaded filters count as dead for this long
+	deadSinceLoad      = 30 * time.Second // a loaded filter counts as having died this long before the load
 )
 
-// FilterData is a group's filter for a topic: its entry in the file, and its compiled expression, which is nil
-// if it does not compile. It is immutable.
+// FilterData is a group's filter for a topic: its entry in the file, and its compiled expression, which is nil if the expression
+// does not compile. A FilterData is immutable.
 type FilterData struct {
 	protocol.ConsumerFilterData
 	Compiled *filter.Filter
@@ -37,7 +37,8 @@ func FilterSize(topic, group, expression string) int {
 	return 768 + 2*(len(topic)+len(group)) + 16*len(expression)
 }
 
-// size estimates the memory of an entry of the table, which may be nil. A save takes as much again as the filter.
+// size estimates the memory of an entry of the table, which may be nil. It counts the filter twice, because a save needs the same
+// amount again.
 func (d *FilterData) size() int {
 	if d == nil {
 		return 0
@@ -45,7 +46,7 @@ func (d *FilterData) size() int {
 	return 2 * FilterSize(d.Topic, d.ConsumerGroup, d.Expression)
 }
 
-// groupFilters are the filters of a topic by group, never changed.
+// groupFilters holds the filters of a topic by group. The map is never modified, only replaced.
 type groupFilters map[string]*FilterData
 
 // Filters holds the SQL92 filters that consumer groups register with their heartbeats.
@@ -103,8 +104,8 @@ func (t *Filters) ofTopic(topic string) groupFilters {
 	return t.topics[topic]
 }
 
-// set replaces a filter, or removes it if d is nil. A new filter gets its BornTime under the lock, so no
-// message dispatched without it is newer, and no pull trusts a bit that was never computed.
+// set replaces a filter, or removes it if d is nil. A new filter gets its BornTime under the lock, so every message that was
+// dispatched without the filter is older than BornTime. No pull therefore trusts a bit that was never computed.
 func (t *Filters) set(topic, group string, d *FilterData) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -153,8 +154,8 @@ func (t *Filters) fits(group string, s *protocol.SubscriptionData) bool {
 	return t.Memory.Admit(growth) == nil
 }
 
-// registerOne stores the filter of a subscription, unless there is one with a newer version. An
-// expression that does not compile removes the old filter, and the next pull gets an error.
+// registerOne stores the filter of a subscription, unless the stored filter has a newer version. An expression that does not
+// compile removes the old filter, and the next pull gets an error.
 func (t *Filters) registerOne(group string, s *protocol.SubscriptionData) {
 	old := t.Get(s.Topic, group)
 	switch {

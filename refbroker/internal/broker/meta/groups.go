@@ -18,8 +18,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Groups is the table of subscription groups, with its file subscriptionGroup.json. A
-// configuration in it never changes, but is replaced by a new one.
+// Groups is the table of subscription groups, with its file subscriptionGroup.json. A group's config is
+// immutable: a change replaces it.
 type Groups struct {
 	Memory budget.Table
 
@@ -91,7 +91,7 @@ func (g *Groups) mayCreate(name string) bool {
 		name != "" && len(name) <= protocol.MaxGroupName && !protocol.HasIllegalRune(name)
 }
 
-// change calls f, which changes the table. If f reports a change, it gets a new version and is saved.
+// change calls f, which changes the table. If f reports a change, the table gets a new version and is saved.
 func (g *Groups) change(f func() bool) {
 	all := g.changing.Join(f)
 	defer g.changing.Unlock()

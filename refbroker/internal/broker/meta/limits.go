@@ -29,7 +29,7 @@ func (t *Topics) AdmitName(name string) error {
 	return t.Memory.Admit(topicSize(&protocol.TopicConfig{TopicName: name}))
 }
 
-// measure updates Memory. Like the save that follows, it takes time for each topic.
+// measure updates Memory. It visits every topic, like the save that follows.
 func (t *Topics) measure() {
 	size := 0
 	t.Each(func(topic *Topic) {
@@ -61,7 +61,7 @@ func (t *Topics) Admit(next *protocol.TopicQueueMappingDetail, all ...protocol.T
 	return t.Memory.Admit(growth)
 }
 
-// measure updates Memory. Like the save that follows, it takes time for each group.
+// measure updates Memory. It visits every group, like the save that follows.
 func (g *Groups) measure() {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -104,8 +104,8 @@ func (g *Groups) LimitError(name string) error {
 	return g.Admit(0, protocol.SubscriptionGroupConfig{GroupName: name})
 }
 
-// MissingRemark returns the remark for a group that GetOrCreate did not return: the limit if that was the
-// reason, else remark.
+// MissingRemark returns the remark for a group that GetOrCreate did not return. If a limit prevented the group's
+// creation, the result describes the limit; otherwise it is remark.
 func (g *Groups) MissingRemark(name, remark string) string {
 	if err := g.LimitError(name); err != nil {
 		return "group " + name + ": " + err.Error()

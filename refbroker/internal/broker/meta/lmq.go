@@ -12,10 +12,10 @@ import (
 // enableLmq, every topic and every group with such a name exists, has one queue, and is in
 // no file (Java's LmqTopicConfigManager and LmqSubscriptionGroupManager).
 //
-// With enableLmq the offsets of consumers are in lmqConsumerOffset.json (Java's
-// LmqConsumerOffsetManager). It has the table of consumerOffset.json, and another one for
-// groups with such a name. These have only one queue of each topic, so their entries are
-// numbers. Their commits do not change the version.
+// With enableLmq the offsets of consumers are in lmqConsumerOffset.json (Java's LmqConsumerOffsetManager).
+// That file has the table of consumerOffset.json, and a second table for groups whose name starts with %LMQ%.
+// Such a group has only one queue of each topic, so each entry of the second table is a single offset.
+// Commits to the second table do not change the data version.
 const (
 	offsetFile    = "consumerOffset.json"
 	lmqOffsetFile = "lmqConsumerOffset.json"
@@ -47,7 +47,8 @@ func (o *Offsets) mergeLMQ(table map[string]int64) {
 	}
 }
 
-// LMQTopic returns the topic for a light message queue, or nil if the name is not that of one.
+// LMQTopic returns the topic for a light message queue. It returns nil without enableLmq, or if name does not
+// start with %LMQ%.
 func LMQTopic(name string, cfg *config.Config) *Topic {
 	if !cfg.EnableLmq || !strings.HasPrefix(name, protocol.PrefixLMQ) {
 		return nil
@@ -57,7 +58,8 @@ func LMQTopic(name string, cfg *config.Config) *Topic {
 	return newTopic(c, nil)
 }
 
-// LMQGroup returns the group with the name of a light message queue, or nil if the name is not that of one.
+// LMQGroup returns the group that is named like a light message queue. It returns nil without enableLmq, or
+// if name does not start with %LMQ%.
 func LMQGroup(name string, cfg *config.Config) *protocol.SubscriptionGroupConfig {
 	if !cfg.EnableLmq || !strings.HasPrefix(name, protocol.PrefixLMQ) {
 		return nil

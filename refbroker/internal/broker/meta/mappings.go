@@ -11,10 +11,9 @@ import (
 	"rmqbench/refbroker/statictopic"
 )
 
-// Requests name the logical queues of a static topic, whose offsets are valid across the cluster. Handlers
-// translate them to parts, which are physical queues, and translate the responses back. The store, held pulls
-// and consumer offsets know only physical queues. A request with lo=false comes from another broker and names a
-// physical queue.
+// Requests name the logical queues of a static topic, whose offsets are valid across the cluster. Handlers translate logical
+// queues to parts, which are physical queues, and translate the responses back. The store, held pulls and consumer offsets know
+// only physical queues. A request with lo=false comes from another broker and names a physical queue.
 
 // Mapping is the queue mapping of a static topic. A change replaces it.
 type Mapping struct {
@@ -22,8 +21,8 @@ type Mapping struct {
 	sends atomic.Int64 // see PendingSends
 }
 
-// mappingFile is the state of topicQueueMapping.json, which holds the mappings of all topics. The
-// lock of topics guards the version, and topics.changing the rest.
+// mappingFile is the state of topicQueueMapping.json, which holds the mappings of all topics. Topics.mu guards version, and
+// Topics.changing guards the other fields.
 type mappingFile struct {
 	path    string
 	version protocol.DataVersion
@@ -67,7 +66,7 @@ func (t *Topics) Mappings() (map[string]statictopic.Mapping, protocol.DataVersio
 	return all, t.mappings.version
 }
 
-// MappingInfos returns the mappings to register with the name servers, for those of the topics that are static.
+// MappingInfos returns the mappings to register with the name servers, for the static topics in some.
 func (t *Topics) MappingInfos(some map[string]protocol.TopicConfig) map[string]protocol.TopicQueueMappingInfo {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -114,8 +113,8 @@ func (t *Topics) SyncMappings(f *protocol.TopicConfigTable) {
 	t.saveMappings()
 }
 
-// replaceMappings gives all topics the mappings in a table. The caller holds mu. If the table is
-// another broker's, because its files were copied, this broker leads none of the queues.
+// replaceMappings gives all topics the mappings in a table. The caller holds mu. If the table was copied from another broker's
+// files, this broker leads none of the queues.
 func (t *Topics) replaceMappings(all map[string]statictopic.Mapping, version protocol.DataVersion) {
 	for name, old := range t.table {
 		m, static := all[name]
@@ -158,7 +157,7 @@ func (m *Mapping) LogicalQueue(physical int32) (queue int32, last bool) {
 	return -1, false
 }
 
-// SwapMapping replaces the mapping of a topic if it is still old.
+// SwapMapping replaces a topic's mapping with next, unless the current mapping is no longer old.
 func (t *Topics) SwapMapping(name string, old *Mapping, next statictopic.Mapping) {
 	t.change(func() ([]string, bool) {
 		topic := t.table[name]

@@ -84,7 +84,7 @@ func OriginalTopic(topic, group string) string {
 	return own[1:]
 }
 
-// GroupOfRetryTopic returns the group of a retry topic. Its name is %RETRY%group or, for popped
+// GroupOfRetryTopic returns the group of a retry topic. The topic's name is %RETRY%group or, for popped
 // messages, %RETRY%group+topic.
 func GroupOfRetryTopic(topic string) string {
 	popped, own, _ := strings.Cut(topic, "+")

@@ -34,7 +34,7 @@ type Offsets struct {
 
 	needsFlush atomic.Bool // see RequireLogFlush
 
-	saving task.Mutex // serializes Save, so that an older snapshot never replaces a newer one
+	saving task.Mutex // serializes Save, so that an older snapshot never replaces a newer snapshot
 
 	mu        sync.RWMutex
 	committed map[protocol.TopicGroup]map[int32]int64
@@ -81,7 +81,7 @@ func (o *Offsets) put(table map[protocol.TopicGroup]map[int32]int64, k protocol.
 	}
 }
 
-// Commit stores the offset of a group in a queue, even if it is smaller than the last one.
+// Commit stores the offset of a group in a queue, even if it is smaller than the committed offset.
 func (o *Offsets) Commit(k protocol.TopicGroup, queue int32, offset int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -121,7 +121,7 @@ func (o *Offsets) Query(k protocol.TopicGroup, queue int32) int64 {
 	return -1
 }
 
-// PullOffset returns where the next pull of a queue starts, or the result of Query if that is unknown.
+// PullOffset returns where the next pull of a queue starts, or the result of Query if no pull offset is known.
 func (o *Offsets) PullOffset(k protocol.TopicGroup, queue int32) int64 {
 	o.mu.RLock()
 	at, ok := o.pulled[k][queue]
@@ -288,7 +288,7 @@ func (o *Offsets) RestartQueue(topic string, queue int32, online []string) {
 	}
 }
 
-// Snapshot returns the committed offsets in the form of the file. Some may be newer than the version.
+// Snapshot returns the committed offsets in the form of the file. Some offsets may be newer than the version.
 func (o *Offsets) Snapshot() protocol.ConsumerOffsetTable {
 	version := o.Version()
 	f := protocol.ConsumerOffsetTable{DataVersion: &version, OffsetTable: map[string]map[int32]int64{}}
@@ -305,7 +305,7 @@ func (o *Offsets) Save(flushLog func() error) error {
 	defer o.saving.Unlock()
 	return jsonfile.SaveIfDirty(&o.mu, &o.dirty, func() error {
 		f := o.Snapshot()
-		if o.needsFlush.Swap(false) { // after the copy, so that the flush covers all of it
+		if o.needsFlush.Swap(false) { // after the snapshot, so that the flush covers all its offsets
 			if err := flushLog(); err != nil {
 				o.needsFlush.Store(true)
 				return err
@@ -347,8 +347,8 @@ func (o *Offsets) loadFrom(log *slog.Logger, path string) (found bool, err error
 // offset that is only safe once certain records, such as POP checkpoints, are on disk.
 func (o *Offsets) RequireLogFlush() { o.needsFlush.Store(true) }
 
-// SyncFromMaster replaces the table by the master's. It does not keep other offsets: they belong to deleted
-// topics or groups, and would skip messages if a new one got the same name.
+// SyncFromMaster replaces the table by the master's. It drops the offsets that the master lacks. They belong to deleted
+// topics or groups, and would make consumers skip messages if a new topic or group got the same name.
 func (o *Offsets) SyncFromMaster(f *protocol.ConsumerOffsetTable) {
 	if f.OffsetTable != nil {
 		o.Drop(func(k protocol.TopicGroup) bool {
@@ -360,7 +360,8 @@ func (o *Offsets) SyncFromMaster(f *protocol.ConsumerOffsetTable) {
 	o.Merge(f)
 }
 
-// Merge adds another broker's offsets, and keeps those that the other broker does not have.
+// Merge copies another broker's offsets over the local offsets. It keeps the local offsets of the topic and group pairs that
+// the other broker does not have.
 func (o *Offsets) Merge(f *protocol.ConsumerOffsetTable) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -18,7 +18,7 @@ type Subscription struct {
 	Created time.Time
 
 	RawExpression, RawType string      // inline subscriptions only: as the client sent them
-	InlineFilter           *FilterData // inline SQL92 subscriptions only; nil if it does not compile
+	InlineFilter           *FilterData // inline SQL92 subscriptions only; nil if the expression does not compile
 }
 
 // NewSubscription returns the subscription for the data in a heartbeat.
@@ -48,7 +48,7 @@ func ParseSubscription(topic, expression, kind string, now time.Time) *Subscript
 	switch {
 	case !IsTagType(kind):
 		if compiled, err := CompileFilter(kind, expression); err == nil {
-			inline = &FilterData{Compiled: compiled} // without bits, because stored messages may not have its bits yet
+			inline = &FilterData{Compiled: compiled} // no bloom filter bits: dispatch has not computed any for this filter
 		}
 	case expression == "" || expression == "*":
 		d.SubString = "*"
@@ -88,8 +88,8 @@ type SQLFilter struct {
 	ForRetry bool // for a retry topic: use the filter for the original topic
 }
 
-// MatchUnit uses the bitmap that dispatch computed for the message. A missing bit rejects the message only if
-// the filter already existed then, and the bitmap has the current layout.
+// MatchUnit uses the bitmap that dispatch computed for the message. A missing bit rejects the message only if the filter already
+// existed when the message was stored, and the bitmap has the current layout.
 func (f *SQLFilter) MatchUnit(_ int64, ext *store.ExtUnit) bool {
 	d := f.Data
 	if d == nil || d.Compiled == nil || d.BloomFilterData == nil {
@@ -103,7 +103,7 @@ func (f *SQLFilter) MatchUnit(_ int64, ext *store.ExtUnit) bool {
 	return f.Filters.bloom.Has(ext.BitMap, bits.BitPos)
 }
 
-// MatchRecord evaluates the expression. A record that cannot be read counts as one without properties.
+// MatchRecord evaluates the expression. A record that cannot be read is treated as a record without properties.
 func (f *SQLFilter) MatchRecord(record []byte) bool {
 	properties, _ := protocol.RecordProperties(record)
 	return f.matchProperties(properties)
@@ -123,7 +123,7 @@ func (f *SQLFilter) MatchArrival(a *store.Arrival) bool {
 	return f.MatchUnit(a.TagsCode, a.Ext) && (a.Properties == "" || f.matchProperties(a.Properties))
 }
 
-// HasOnlySeparators reports whether an expression has only separators and no tags. Java fails on that.
+// HasOnlySeparators reports whether an expression has only separators and no tags. Java rejects such an expression.
 func HasOnlySeparators(expression string) bool {
 	return expression != "" && strings.ReplaceAll(expression, "||", "") == ""
 }
@@ -162,13 +162,13 @@ func NoFilterRemark(kind string) string {
 // RetryFilter selects the messages of one group in a retry topic that groups may share.
 type RetryFilter struct {
 	subscription store.Filter // nil: all messages
-	name         string       // of the topic, without its prefix
+	name         string       // the topic's name without its prefix
 	group        string
 	skipSentBack bool // messages that were sent back belong to the group that has the topic's whole name
 }
 
-// Restrict returns the filter with which group reads topic. That is subscription itself, unless the topic may
-// also hold messages of other groups; then it initializes and returns f.
+// Restrict returns the filter with which group reads topic. If the topic may also hold messages of other groups, Restrict
+// initializes and returns f. Otherwise it returns subscription itself.
 func (f *RetryFilter) Restrict(groups *Groups, subscription store.Filter, topic, group string) store.Filter {
 	name, isRetry := strings.CutPrefix(topic, protocol.PrefixRetry)
 	if !isRetry || !strings.Contains(name, "_") || !mayOwnRetryTopic(group, name) { // other groups, such as mqadmin's, see everything
@@ -178,7 +178,7 @@ func (f *RetryFilter) Restrict(groups *Groups, subscription store.Filter, topic,
 	return f
 }
 
-// mayOwnRetryTopic reports whether name, a retry topic without its prefix, can be one of the group's.
+// mayOwnRetryTopic reports whether name, a retry topic without its prefix, can belong to the group.
 func mayOwnRetryTopic(group, name string) bool {
 	rest, ok := strings.CutPrefix(name, group)
 	return ok && group != "" && (rest == "" || rest[0] == '_')
@@ -198,8 +198,8 @@ func (f *RetryFilter) MatchRecord(record []byte) bool {
 	return f.subscription == nil || f.subscription.MatchRecord(record)
 }
 
-// isForeign reports whether a message is known to belong to another group. One that an older broker
-// revived names no group, and is delivered.
+// isForeign reports whether a message is known to belong to another group. A message that an older broker revived names no group,
+// and is delivered.
 func (f *RetryFilter) isForeign(properties string) bool {
 	if owner, _ := protocol.Property(properties, protocol.PropOriginGroup); mayOwnRetryTopic(owner, f.name) {
 		return owner != f.group

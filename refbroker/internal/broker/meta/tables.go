@@ -47,16 +47,16 @@ func (t *Tables) Load() error {
 	return errors.Join(t.Topics.load(), t.Groups.load(), t.Offsets.load(t.Topics.log), t.Modes.load(), t.Filters.load())
 }
 
-// LogUnsaved logs err, unless it is nil, as a failure to write the file with what.
+// LogUnsaved logs a non-nil err as a failure to save a file. what names the file's content, in the plural.
 func LogUnsaved(log *slog.Logger, what string, err error) {
 	if err != nil {
 		log.Error(what+" are not saved", "err", err)
 	}
 }
 
-// checkNoRocksDB returns an error if Java keeps this directory's topics in RocksDB, even if the config no
-// longer says so. RocksDB writes CURRENT at each start: a newer topics.json means that Java has exported the
-// topics, and an older one predates the move to RocksDB.
+// checkNoRocksDB returns an error if Java keeps this directory's topics in RocksDB, even if the config no longer says so.
+// RocksDB rewrites its file CURRENT at each start. A topics.json that is newer than CURRENT means that Java has exported the
+// topics; an older topics.json predates the move to RocksDB.
 func checkNoRocksDB(fsys vfs.FS, dir string) error {
 	saved := time.Time{}
 	for _, file := range []string{"topics.json", "topics.json.bak"} {
@@ -73,8 +73,8 @@ func checkNoRocksDB(fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// CanStartAtZero reports whether a new group may start at offset 0 of a queue. It may if the
-// first message is still there, and recent enough to be in memory.
+// CanStartAtZero reports whether a new group may start at offset 0 of a queue. This is allowed if the first message is still
+// there, and recent enough to be in memory.
 func CanStartAtZero(s *store.Store, topic string, queue int32) bool {
 	if s.MinOffset(topic, queue) > 0 {
 		return false
@@ -112,7 +112,7 @@ func Page[V any](h protocol.GetAllTopicConfigRequestHeader, version protocol.Dat
 	return page
 }
 
-// Versions are the versions of a table of topics or groups, and of the mappings beside it.
+// Versions holds the data version of a table of topics or groups and, for topics, the version of the static mappings.
 type Versions struct {
 	Data    protocol.DataVersion  `json:"dataVersion"`
 	Mapping *protocol.DataVersion `json:"mappingDataVersion"`

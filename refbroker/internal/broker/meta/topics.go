@@ -49,7 +49,7 @@ type Topics struct {
 	mu           sync.RWMutex
 	table        map[string]*Topic
 	version      protocol.DataVersion
-	unverified   bool // a replica has read the table from its file, which may be damaged despite its version
+	unverified   bool // a replica has read the table from its file, whose content may be damaged even if the version is current
 	system       map[string]bool
 	unresolved   []string // see MarkUnresolved
 	anyCompacted bool     // there was a topic with cleanup.policy=COMPACTION
@@ -153,8 +153,8 @@ func (t *Topics) HasBatchQueues(name string) bool {
 	return topic != nil && topic.BatchCQ
 }
 
-// change calls f, which changes the table, and returns the names of the topics to register.
-// If f reports a change, the table gets a new version and is saved.
+// change calls f, which changes the table and returns the names of the topics to register. If f reports a change, the table gets
+// a new version and is saved.
 func (t *Topics) change(f func() (names []string, changed bool)) {
 	all := t.changing.Join(f)
 	defer t.changing.Unlock()
@@ -206,8 +206,8 @@ func (t *Topics) CreateFromTemplate(
 	return result, isNew
 }
 
-// Ensure returns a topic, and creates it with the given settings if it does not exist. Of an existing topic it
-// changes only the order flag.
+// Ensure returns a topic, and creates it with the given settings if it does not exist. If the topic exists, Ensure changes only
+// its order flag.
 func (t *Topics) Ensure(name string, queues, perm int32, order bool, sysFlag int32) (result *Topic, isNew bool) {
 	if old := t.Get(name); old != nil && old.Order == order {
 		return old, false
@@ -227,8 +227,8 @@ func (t *Topics) Ensure(name string, queues, perm int32, order bool, sysFlag int
 	return result, isNew
 }
 
-// EnsureRetryTopic returns the retry topic of a group, with the number of queues in the group's
-// configuration. isNew reports whether it was created.
+// EnsureRetryTopic returns the retry topic of a group, with the number of queues in the group's configuration. isNew reports
+// whether the topic was created.
 func (t *Topics) EnsureRetryTopic(g *protocol.SubscriptionGroupConfig, order bool, sysFlag int32) (result *Topic, isNew bool) {
 	result, isNew = t.Ensure(RetryTopic(g.GroupName), g.RetryQueueNums, protocol.PermRead|protocol.PermWrite, order, sysFlag)
 	if result.ReadQueueNums >= g.RetryQueueNums {
@@ -247,8 +247,8 @@ func (t *Topics) EnsureRetryTopic(g *protocol.SubscriptionGroupConfig, order boo
 	return result, isNew
 }
 
-// ReadableQueue returns the queue for a message whose delivery was deferred. That is another queue if the topic
-// has since shrunk, and nobody would read the original one.
+// ReadableQueue returns the queue for a message whose delivery was deferred. If the topic has shrunk since, the result is another
+// queue, because nobody would read the original queue.
 func (t *Topics) ReadableQueue(name string, queue int32) int32 {
 	if queue == 0 || t.IsSystem(name) {
 		return queue
@@ -284,7 +284,7 @@ func (t *Topics) place(c protocol.TopicConfig) *Topic {
 	return n
 }
 
-// Remove deletes topics and returns those that were there.
+// Remove deletes topics, and returns the names of the topics that existed.
 func (t *Topics) Remove(names ...string) (removed map[string]bool) {
 	removed = map[string]bool{}
 	t.change(func() ([]string, bool) {
@@ -304,7 +304,7 @@ func (t *Topics) Remove(names ...string) (removed map[string]bool) {
 	return removed
 }
 
-// SetOrdered sets the order flag of the topics that a name server lists. As in Java, it clears none.
+// SetOrdered sets the order flag of the topics that a name server lists. As in Java, it never clears the flag.
 func (t *Topics) SetOrdered(ordered map[string]string) {
 	if len(ordered) == 0 {
 		return
@@ -332,7 +332,7 @@ func (t *Topics) Snapshot() (map[string]protocol.TopicConfig, protocol.DataVersi
 	return all, t.version
 }
 
-// Select returns those of the named topics that exist, and the table's version.
+// Select returns the configs of the named topics, omitting unknown names, and the table's version.
 func (t *Topics) Select(names []string) (map[string]protocol.TopicConfig, protocol.DataVersion) {
 	t.changing.Lock() // so that onChange has been called for all changes up to this version
 	defer t.changing.Unlock()
@@ -396,8 +396,8 @@ func (t *Topics) load() error {
 	return errors.Join(err, t.loadMappings())
 }
 
-// CompactedTopics returns the topics with cleanup.policy=COMPACTION, sorted. The store calls it every second,
-// so it skips the scan if there never was one.
+// CompactedTopics returns the topics with cleanup.policy=COMPACTION, sorted. The store calls it every second, so it skips the
+// scan if the broker has never had such a topic.
 func (t *Topics) CompactedTopics() []string {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -486,11 +486,12 @@ func (t *Topics) IsOrphan(name string) bool {
 	return t.Get(name) == nil && !t.IsSystem(name) && !strings.HasPrefix(name, protocol.PrefixLMQ)
 }
 
-// IsLost reports whether topics.json was missing or damaged at this or an earlier start, without a current .bak, and no
-// complete table has been copied since. A .bak that Java wrote is no substitute, because it lacks the last change.
+// IsLost reports whether the topic table may be incomplete. This is the case if topics.json was missing or damaged at this or an
+// earlier start, there was no up-to-date .bak, and no complete table has been copied since. A .bak that Java wrote does not
+// count, because it lacks the last change.
 func (t *Topics) IsLost() bool { return t.lost.Load() }
 
-// ClearLost records that the table is as complete as it will get.
+// ClearLost records that no more topics can be restored, so that the table counts as complete again.
 func (t *Topics) ClearLost() {
 	t.changing.Lock()
 	defer t.changing.Unlock()
@@ -498,8 +499,8 @@ func (t *Topics) ClearLost() {
 	t.save()
 }
 
-// Restore adds the topics of another replica, and with overwrite also replaces those that exist. It returns the
-// topics whose queue type has changed.
+// Restore adds the topics of another replica, and with overwrite also replaces existing topics. It returns the topics whose queue
+// type has changed.
 func (t *Topics) Restore(f *protocol.TopicConfigTable, overwrite bool) (retyped []string) {
 	t.change(func() (names []string, changed bool) {
 		for name, c := range f.TopicConfigTable {
@@ -530,8 +531,8 @@ func (t *Topics) HasVersion(v Versions) bool {
 	return !t.unverified && v.Data == t.version && (v.Mapping == nil || *v.Mapping == t.mappings.version)
 }
 
-// SyncFromMaster replaces the table by the master's. known must have been read before f was requested; deleted are
-// the topics in it that the master no longer has. retyped are the topics whose queue type has changed.
+// SyncFromMaster replaces the table by the master's. known must have been read before f was requested; deleted are the topics in
+// known that the master no longer has. retyped are the topics whose queue type has changed.
 func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]bool) (deleted, retyped []string) {
 	t.changing.Lock()
 	defer t.changing.Unlock()

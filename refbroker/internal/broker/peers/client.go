@@ -45,7 +45,7 @@ func (c Client) Call(ctx context.Context, addr string, cmd *protocol.Command) (*
 }
 
 // ConnWatcher detects the loss of a connection, so that the broker can reconnect at once.
-type ConnWatcher struct{ conn *remoting.Conn } // the last one that got a response
+type ConnWatcher struct{ conn *remoting.Conn } // the last connection that got a response
 
 // Watch calls lost when conn closes. Call it only after a response on conn: a server that closes every
 // connection, for example because it requires TLS, would otherwise cause a busy loop.
@@ -59,7 +59,7 @@ func (w *ConnWatcher) Watch(conn *remoting.Conn, lost func()) {
 // RejectionLog logs that another node does not accept this broker's credentials, at most once a minute.
 type RejectionLog struct{ last time.Time }
 
-// Log logs err if it is such a rejection by the node at addr, and reports whether it is one.
+// Log reports whether err is a rejection of this broker's credentials by the node at addr, and logs such a rejection.
 func (r *RejectionLog) Log(log *slog.Logger, addr string, err error) bool {
 	rejected := protocol.IsResponseError(err, protocol.RespNoPermission)
 	if rejected && time.Since(r.last) >= time.Minute {

@@ -34,16 +34,16 @@ type Deps struct {
 	Stop   <-chan struct{} // closed when the broker stops
 }
 
-// Registrar keeps the broker registered with all name servers. A goroutine for each registers all topics at the
-// start and periodically, and changed topics immediately. After a failure it retries every second. When the
-// connection closes it registers everything again at once, because the name server may have restarted.
+// Registrar keeps the broker registered with all name servers. Each name server has its own goroutine, which registers all topics
+// at the start and periodically, and changed topics immediately. After a failure, the goroutine retries every second. When its
+// connection closes, the goroutine registers everything again at once, because the name server may have restarted.
 type Registrar struct {
 	Deps
 	request func(names []string) *protocol.Command // builds REGISTER_BROKER; nil names mean all topics
 	period  time.Duration
 	timeout time.Duration
 
-	refreshing task.Mutex // before mu
+	refreshing task.Mutex // lock order: before mu
 	resolve    config.Resolver
 	resolved   map[string][]string // last addresses of each DNS name; guarded by refreshing
 
@@ -97,8 +97,8 @@ const registerRetry = time.Second
 
 var errNoNameServer = errors.New("no name server")
 
-// setAddresses replaces the name servers. It does not unregister from the removed ones, which expire the broker
-// after a while.
+// setAddresses replaces the name servers. It does not unregister from the removed name servers, which expire the broker after a
+// while.
 func (n *Registrar) setAddresses(addrs []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -177,7 +177,7 @@ func (n *Registrar) AnnounceRole() {
 	n.enqueue(func(l *nameServerLink) { l.all, l.joining = true, true })
 }
 
-// Await waits, for at most limit, until each name server has accepted the changes so far or failed to. It
+// Await waits, for at most limit, until the registration of all earlier changes has succeeded or failed at each name server. It
 // returns at once when the broker stops.
 func (n *Registrar) Await(limit time.Duration) {
 	links := n.currentLinks()
@@ -209,7 +209,7 @@ func (l *nameServerLink) addWaiter(done chan<- struct{}) {
 	l.waiting = append(l.waiting, waiter{l.requested, done})
 }
 
-// requestAll makes the next registration a full one.
+// requestAll makes the next registration include all topics.
 func (l *nameServerLink) requestAll() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -291,8 +291,8 @@ func (l *nameServerLink) register(ctx context.Context) error {
 	return err
 }
 
-// buildCommand builds the registration of the named topics and of those that change meanwhile. It must include
-// them because it carries the version of the whole table, and a name server ignores a second registration with
+// buildCommand builds the registration of the named topics and of the topics that change meanwhile. The late topics must be
+// included, because the registration carries the version of the whole table, and a name server ignores a second registration with
 // the same version.
 func (l *nameServerLink) buildCommand(names []string, change uint64) (*protocol.Command, uint64) {
 	for {
@@ -308,7 +308,7 @@ func (l *nameServerLink) buildCommand(names []string, change uint64) (*protocol.
 	}
 }
 
-// wakeWaiters wakes those who wait for changes that the link has tried to register. The caller holds mu.
+// wakeWaiters wakes the waiters whose changes the link has tried to register. The caller holds mu.
 func (l *nameServerLink) wakeWaiters() {
 	kept := l.waiting[:0]
 	for _, w := range l.waiting {
@@ -374,8 +374,8 @@ func (n *Registrar) Close(ctx context.Context) {
 	leaving.Wait()
 }
 
-// maxUncompressedBody is the largest registration that fits into a frame. Larger ones are compressed, and the
-// compressed form omits the order flag and topicSysFlag.
+// maxUncompressedBody is the largest registration that fits into a frame. Larger registrations are compressed, and the compressed
+// form omits the order flag and topicSysFlag.
 const maxUncompressedBody = protocol.MaxFrame - 64<<10
 
 // RegisterCommand makes a REGISTER_BROKER command for the named topics, nil for all.
@@ -383,7 +383,7 @@ func (n *Registrar) RegisterCommand(names []string) *protocol.Command {
 	cfg := n.Config.Get()
 	var all map[string]protocol.TopicConfig
 	var version protocol.DataVersion
-	// With this setting Java keeps the other topics registered, and so does a full registration.
+	// With enableSingleTopicRegister, Java keeps the other topics registered. A full registration has the same effect.
 	if names == nil || cfg.EnableSingleTopicRegister {
 		all, version = n.Topics.Snapshot()
 	} else {
@@ -444,7 +444,7 @@ func (n *Registrar) handleResponse(resp *protocol.Command) {
 	n.Topics.SetOrdered(order.Table)
 }
 
-// Refresh finds the current name servers and registers with them. If it finds none, the earlier ones stay.
+// Refresh finds the current name servers and registers with them. If it finds none, the previous name servers stay in use.
 func (n *Registrar) Refresh() {
 	n.refreshing.Lock()
 	defer n.refreshing.Unlock()
@@ -490,9 +490,9 @@ func (n *Registrar) SendHeartbeats() {
 // deleteRoutesTimeout is shorter than the timeout of the client that waits for the deletion.
 const deleteRoutesTimeout = 2 * time.Second
 
-// DeleteRoutes removes this master's queues of deleted topics from the name servers, if the broker has credentials.
-// In Java that is left to whoever deletes the topic, but name servers with credentials do not know that user. A failure
-// is only logged: the user's own request to that name server then fails, and says so.
+// DeleteRoutes removes this master's queues of deleted topics from the name servers, if the broker has credentials. In Java, the
+// client that deletes the topic removes the routes, but name servers with credentials do not know that client's user. A failure
+// is only logged: the client's own request to that name server then fails too, and reports the error.
 func (n *Registrar) DeleteRoutes(topics []string) {
 	cfg := n.Config.Get()
 	if cfg.Access.InnerClient == "" || !n.Role.IsMaster() {
@@ -548,8 +548,8 @@ func (n *Registrar) RegisteredMaster(ctx context.Context) string {
 // RouteWait limits how long a client's request waits for the name servers to learn of a topic that it created.
 const RouteWait = time.Second
 
-// MemberGroups yields the brokers of this broker's name as each name server lists them. It skips
-// name servers that fail, and queries the next one only if the loop continues.
+// MemberGroups yields the brokers of this broker's name as each name server lists them. It skips name servers that fail, and
+// queries the next name server only if the loop continues.
 func (n *Registrar) MemberGroups(ctx context.Context) iter.Seq[*protocol.BrokerMemberGroup] {
 	return func(yield func(*protocol.BrokerMemberGroup) bool) {
 		for _, addr := range n.Addresses() {

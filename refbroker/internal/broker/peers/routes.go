@@ -31,13 +31,13 @@ func NewRoutes(n *Registrar) *Routes {
 
 type cachedRoute struct {
 	queues  []protocol.MessageQueue // nil until a name server has responded
-	logical []protocol.MessageQueue // of a static topic: pulls use these, pops the others
+	logical []protocol.MessageQueue // logical queues of a static topic; pulls use these, and pops use queues
 	fetched time.Time               // time of the last query
 	loading chan struct{}           // closed when the running query ends; nil if there is none
 }
 
-// Queues returns the cached queues of a topic for pops or for pulls, sorted, or nil if none are cached. It
-// never falls back to this broker's own queues, because consumers would then drop all others.
+// Queues returns the cached queues of a topic for pops or for pulls, sorted, or nil if none are cached. It never falls back to
+// this broker's own queues, because consumers would then drop the queues of all other brokers.
 func (t *Routes) Queues(topic string, pop bool) []protocol.MessageQueue {
 	if t.registrar.Config.Get().IsStandalone() {
 		return t.localQueues(topic)
@@ -54,9 +54,11 @@ func (t *Routes) Queues(topic string, pop bool) []protocol.MessageQueue {
 	return known.queues
 }
 
-// Refresh starts a query for a topic's queues if they are stale or unknown, and none is running. If the caller
-// should wait for it, Refresh returns a channel that is closed when it ends. That is the case if the queues are
-// unknown or very stale: a consumer that got them might drop queues that another broker has just assigned to it.
+// Refresh starts a query for a topic's queues if the cached queues are stale or missing, and no query is running.
+//
+// If the queues are missing or very stale, Refresh returns a channel that is closed when the query ends, and the caller should
+// wait for it. With very stale queues, a consumer might drop queues that another broker has just assigned to that consumer.
+// Otherwise Refresh returns nil.
 func (t *Routes) Refresh(topic string) <-chan struct{} {
 	cfg := t.registrar.Config.Get()
 	if cfg.IsStandalone() || strings.HasPrefix(topic, protocol.PrefixLMQ) { // name servers do not know light message queues
@@ -80,7 +82,7 @@ func (t *Routes) Refresh(topic string) <-chan struct{} {
 	return known.loading
 }
 
-// load fetches the queues of a topic. If no name server responds, the cached ones stay.
+// load fetches the queues of a topic. If no name server responds, the cached queues are kept.
 func (t *Routes) load(topic string, known *cachedRoute) {
 	ctx, cancel := task.Until(t.registrar.Stop)
 	defer cancel()
@@ -154,8 +156,8 @@ func readableQueues(topic string, route *protocol.TopicRouteData) []protocol.Mes
 	return queues
 }
 
-// OtherMasters returns the addresses of the other groups' masters in a route, by broker name. near are those in
-// the same container.
+// OtherMasters returns the addresses of the other groups' masters in a route, by broker name. near holds only the masters in the
+// same container.
 func (t *Routes) OtherMasters(route *protocol.TopicRouteData) (all, near map[string]string) {
 	all, near = map[string]string{}, map[string]string{}
 	beside := t.registrar.Config.Get().ContainerPeers()
@@ -236,8 +238,8 @@ type cachedMaster struct {
 // masterCacheTTL is how long the address of a master is cached.
 const masterCacheTTL = 5 * time.Second
 
-// masterOf returns the address of the master of another broker that has the topic. If no name server responds,
-// it returns the last known one.
+// masterOf returns the address of the master of another broker that has the topic. If no name server responds, it returns the
+// last known address.
 func (t *Routes) masterOf(topic, broker string) (string, error) {
 	t.mu.Lock()
 	known := t.masters[broker]

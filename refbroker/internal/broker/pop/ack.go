@@ -36,8 +36,8 @@ type ackState struct {
 	out      protocol.Header
 }
 
-// checkpointLead is how long before its messages become visible a checkpoint arrives in the revive topic, in
-// ms. It therefore precedes their acknowledgements.
+// checkpointLead is the time, in ms, from a checkpoint's arrival in the revive topic until its messages become visible.
+// Acknowledgements arrive at that later time, so the checkpoint precedes them.
 const checkpointLead = 1000
 
 // ackHandler returns a handler that runs f, which may call writeRecord. f returns a response code and, on
@@ -46,7 +46,7 @@ func (p *Processor) ackHandler(f func(*ackCall) (code protocol.ResponseCode, rem
 	return func(r *remoting.Request) {
 		c := remoting.Scratch[ackCall](r)
 		c.ackState, c.stored = ackState{p: p, r: r, detached: !p.Role.IsMaster()}, c.stored[:0]
-		if c.detached { // its records are sent to another broker, which takes time
+		if c.detached { // the records are sent to another broker, which takes time
 			go c.run(f)
 			return
 		}
@@ -147,8 +147,8 @@ func (c *ackCall) ackOne() {
 	c.writeRecord(c.info.ReviveQueueID, c.info.PopTime+c.info.InvisibleTime, protocol.TagPopAck, &c.ack)
 }
 
-// decodeTarget reads which message a request is about, and finds its queue. The topic in the
-// request is the one that holds the message, which may be a retry topic.
+// decodeTarget reads which message a request is about, and finds its queue. The request names the topic that holds the message,
+// which may be a retry topic.
 func (c *ackCall) decodeTarget() (code protocol.ResponseCode, remark string) {
 	var h protocol.AckMessageRequestHeader
 	err := h.Decode(c.r.Fields)
@@ -241,7 +241,7 @@ func (c *ackCall) ackBatch() (protocol.ResponseCode, string) {
 		return protocol.RespNoMessage, ""
 	}
 	code, remark := protocol.RespSuccess, ""
-	for i := range body.Acks { // an error in one must not keep the others from being acknowledged
+	for i := range body.Acks { // an error in one entry must not keep the others from being acknowledged
 		if bad, cause := c.ackPop(&body.Acks[i], body.BrokerName); bad != protocol.RespSuccess {
 			code, remark = bad, cause
 		}
@@ -307,8 +307,8 @@ func batchOffsets(a *protocol.BatchAck, first, end int64) (offsets []int64, ok b
 	return offsets, true
 }
 
-// changeInvisible handles CHANGE_MESSAGE_INVISIBLETIME. The message gets a checkpoint of
-// its own, and is acknowledged in the old one.
+// changeInvisible handles CHANGE_MESSAGE_INVISIBLETIME. The message gets a checkpoint of its own, and is acknowledged in the old
+// checkpoint.
 func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
 	var h protocol.ChangeInvisibleTimeRequestHeader
 	if err := h.Decode(c.r.Fields); err != nil {
@@ -338,7 +338,7 @@ func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
 	return protocol.RespSuccess, ""
 }
 
-// setChangeResponse puts the message's new times into the response. The client has to acknowledge it with them.
+// setChangeResponse puts the message's new times into the response. The client has to acknowledge the message with these times.
 func (c *ackCall) setChangeResponse(popTime, invisible int64) {
 	c.out = &protocol.ChangeInvisibleTimeResponseHeader{
 		PopTime: popTime, InvisibleTime: invisible, ReviveQueueID: c.info.ReviveQueueID,

@@ -16,9 +16,9 @@ import (
 
 // waitTable holds the requests that wait for messages (Java: PopLongPollingService).
 //
-// In each group, a new message wakes one request for its queue and one for any queue. A message in a retry
-// topic wakes only its own group. A request is removed from its list before it runs, so it never runs twice at
-// once. It may then be held again until its deadline.
+// In each group, a new message wakes one request for its queue and one for any queue. A message in a retry topic wakes only its
+// own group. A request is removed from its list before it runs, so it never runs twice at once. The request may then be held
+// again until its deadline.
 type waitTable struct {
 	p           *Processor
 	newestFirst bool // the newest request is woken first
@@ -35,7 +35,7 @@ type waitTable struct {
 // waitList holds the requests of one group for one queue, or for any, in the order of their arrival.
 type waitList struct {
 	key     QueueKey
-	topics  [3]string // the topics that wake it: that of key, and the group's retry topics for it
+	topics  [3]string // the topics that wake the list: key.Topic, and the group's two retry topics for key.Topic
 	waiters []*waiter
 }
 
@@ -177,7 +177,7 @@ func (w *waitTable) listFor(k QueueKey) *waitList {
 	return list
 }
 
-// matches reports whether messages of a queue wake the list. topic is one of its topics.
+// matches reports whether messages of a queue wake the list. topic is one of l.topics.
 func (l *waitList) matches(topic string, queue int32) bool {
 	return l.key.Queue < 0 || l.key.Queue == queue || l.key.Topic != topic
 }
@@ -232,8 +232,8 @@ func (p *Processor) cancelPop(r *remoting.Request, h *protocol.CancelPopRequestH
 	r.Reply(r.Response())
 }
 
-// CancelPops ends the held pops of a consumer that has left its group. Its connection stays open if other clients
-// in its process share it, and the messages in later responses would be discarded.
+// CancelPops ends the held pops of a consumer that has left its group. The connection stays open if other clients in the
+// consumer's process share it, and that process would discard the messages in later responses.
 func (p *Processor) CancelPops(conn *remoting.Conn, group string) {
 	w := p.heldPops
 	w.mu.Lock()
@@ -245,7 +245,7 @@ func (p *Processor) CancelPops(conn *remoting.Conn, group string) {
 	}
 }
 
-// cancel ends the matching pops of a list without messages. The caller holds mu.
+// cancel ends the matching pops of a list with an empty response. The caller holds mu.
 func (w *waitTable) cancel(list *waitList, matches func(*popCall) bool) {
 	for i, x := range slices.Backward(list.waiters) {
 		if c := x.poller.(*popCall); matches(c) {
@@ -255,8 +255,8 @@ func (w *waitTable) cancel(list *waitList, matches func(*popCall) bool) {
 	}
 }
 
-// wakeFirst wakes the first matching request of a list whose client is connected, and the matching ones before
-// it. The caller holds mu.
+// wakeFirst wakes the first matching request of a list whose client is still connected. It also wakes the matching requests of
+// disconnected clients that it passes on the way. The caller holds mu.
 func (w *waitTable) wakeFirst(list *waitList, matches func(*waiter) bool) {
 	for passed := 0; passed < len(list.waiters); {
 		i := passed
@@ -322,7 +322,7 @@ func (w *waitTable) wakeQueue(k QueueKey) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	name := k.Topic
-	if !meta.IsRetryTopic(name) { // the group's retry topic leads to the same lists, without those of other groups
+	if !meta.IsRetryTopic(name) { // the group's retry topic leads to the same lists, but not to other groups' lists
 		name = protocol.PopTopic(protocol.PopRetryV2, name, k.Group)
 	}
 	for list := range w.topics[name] {

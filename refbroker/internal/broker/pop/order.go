@@ -16,8 +16,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// orderInfoTable holds the last ordered pop of each queue, saved in consumerOrderInfo.json (Java:
-// ConsumerOrderInfoManager). Slaves do not copy it: a new master starts at the first unacknowledged message.
+// orderInfoTable holds the last ordered pop of each queue, saved in consumerOrderInfo.json (Java: ConsumerOrderInfoManager).
+// Slaves do not copy the table: a new master starts at the first unacknowledged message.
 type orderInfoTable struct {
 	fs        vfs.FS
 	path      string
@@ -42,9 +42,9 @@ func newOrderInfoTable(fs vfs.FS, cfg *config.Config, exists func(QueueKey) bool
 	}
 }
 
-// isBlocked reports whether the queue's last pop has messages that are unacknowledged and still invisible. A
-// repetition of the same attempt is not blocked. Neither does a pop before at, the group's offset, block: it
-// was acknowledged on another master, or after the file was saved.
+// isBlocked reports whether the queue's last pop has messages that are unacknowledged and still invisible. There are two
+// exceptions. A repetition of the same attempt is not blocked. And a pop whose messages all precede at, the group's offset,
+// blocks nothing: those messages were acknowledged on another master, or after the file was saved.
 func (o *orderInfoTable) isBlocked(k QueueKey, attempt string, at int64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -65,8 +65,8 @@ func (o *orderInfoTable) blockedUntil(p *protocol.PopOrder) int64 {
 	return last
 }
 
-// recordPop records a pop, and appends its orderCountInfo to text: an entry for each redelivered message, and
-// one with the smallest count for clients that read only that.
+// recordPop records a pop, and appends its orderCountInfo to text: an entry for each redelivered message, and an entry with the
+// smallest count, for clients that read only this entry.
 func (o *orderInfoTable) recordPop(k QueueKey, h *protocol.PopMessageRequestHeader, popTime int64, offsets []int64, text []byte) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -86,8 +86,8 @@ func (o *orderInfoTable) recordPop(k QueueKey, h *protocol.PopMessageRequestHead
 	return appendDeliveryCounts(text, k, p)
 }
 
-// deliveryCounts returns how often the messages of p were delivered before, by offset. A repeated attempt counts once,
-// and a suspended one not at all.
+// deliveryCounts returns how often the messages of p were delivered before, by offset. A repeated attempt counts once, and a
+// suspended delivery does not count.
 func deliveryCounts(old, p *protocol.PopOrder) map[int64]int32 {
 	if old.AttemptID != "" && old.AttemptID == p.AttemptID {
 		return old.Delivered
@@ -128,19 +128,18 @@ const (
 	orderStale   int64 = -2 // the message was popped again since
 )
 
-// ack acknowledges a message, and returns the offset of the first one that is not
-// acknowledged. at is the group's offset so far.
+// ack acknowledges a message, and returns the offset of the first unacknowledged message. at is the group's offset so far.
 func (o *orderInfoTable) ack(k QueueKey, offset, popTime, at int64) int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	p := o.table[k]
 	switch {
-	case p == nil || p.PopTime < popTime: // it was popped from another master, or after the file was saved
+	case p == nil || p.PopTime < popTime: // the message was popped from another master, or after the file was saved
 		o.remove(k)
 		if offset == at {
 			return at + 1
 		}
-		return at // earlier ones may not be acknowledged; this one is redelivered with them
+		return at // earlier messages may be unacknowledged; this message is redelivered with them
 	case p.PopTime > popTime:
 		return orderStale
 	}
@@ -163,7 +162,8 @@ func (o *orderInfoTable) ack(k QueueKey, offset, popTime, at int64) int64 {
 	return next
 }
 
-// setVisibleTime changes when a message is redelivered, to the time at, ms, and whether that counts as another attempt.
+// setVisibleTime makes a message visible again at the time at, in ms. With suspend, the redelivery does not count as another
+// attempt.
 func (o *orderInfoTable) setVisibleTime(k QueueKey, offset, popTime, at int64, suspend bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -186,7 +186,7 @@ func (o *orderInfoTable) setVisibleTime(k QueueKey, offset, popTime, at int64, s
 	}
 }
 
-// forget removes the last pop of a queue, so that the next one starts at the group's offset.
+// forget removes the last pop of a queue, so that the next pop starts at the group's offset.
 func (o *orderInfoTable) forget(k QueueKey) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -236,7 +236,7 @@ func (o *orderInfoTable) close() {
 	}
 }
 
-// clean removes old pops, and those of queues that no longer exist.
+// clean removes old pops, and the pops of queues that no longer exist.
 func (o *orderInfoTable) clean() {
 	o.mu.Lock()
 	keys := slices.Collect(maps.Keys(o.table))

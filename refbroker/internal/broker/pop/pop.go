@@ -39,8 +39,8 @@ func (p *Processor) admit(t *meta.Topic, group string, queue int32) error {
 	return nil
 }
 
-// admitRetryTopic returns an error if a group that has not popped from a queue yet could need a new
-// retry topic while the topic table is full. The reviver cannot reject: it would lose messages.
+// admitRetryTopic returns an error if a group that has not popped from a queue yet could need a new retry topic while the topic
+// table is full. The check must happen now, because the reviver would lose messages if it refused to create the topic later.
 func (p *Processor) admitRetryTopic(k protocol.TopicGroup, queue int32) error {
 	if p.Topics.AdmitName(k.Topic) == nil || meta.IsRetryTopic(k.Topic) || p.queues.find(QueueKey{k, max(queue, 0)}) != nil {
 		return nil
@@ -90,8 +90,8 @@ type popState struct {
 	sql         meta.SQLFilter
 	retryFilter meta.RetryFilter
 	deadline    time.Time // of long polling
-	runs        int       // since it last moved an offset
-	canceled    bool      // its consumer has left; set while it is held
+	runs        int       // runs since the pop last moved an offset
+	canceled    bool      // the consumer has left; set while the pop is held
 	byPriority  bool      // this run visits the queues in the order of their priorities
 	out         protocol.PopMessageResponseHeader
 }
@@ -153,8 +153,7 @@ func (b *popBody) dropLast() {
 	b.results[b.used].Release()
 }
 
-// fits reports whether there is room for the messages of one more queue. A result has at
-// least one message, however large it is.
+// fits reports whether there is room for the messages of one more queue. The first result always fits, however large it is.
 func (b *popBody) fits(res *store.GetResult) bool {
 	return b.messages == 0 || b.bytes+res.Bytes <= maxResponseBytes
 }
@@ -324,7 +323,7 @@ func (c *popCall) Wake() {
 
 func (c *popCall) request() *remoting.Request { return c.r }
 
-// filter identifies the filter of the client. The members of a group have the same one.
+// filter identifies the filter of the client. The members of a group usually have the same filter.
 func (c *popCall) filter() any {
 	if c.selected == &c.sql {
 		return c.sql.Data
@@ -343,8 +342,8 @@ func (c *popCall) matches(a *store.Arrival) bool {
 	return true
 }
 
-// rejectReason returns why messages cannot be popped from this broker, or "". A slave that acts
-// as master allows it if other brokers can store its checkpoints.
+// rejectReason returns why messages cannot be popped from this broker, or "". A slave that acts as master allows pops if other
+// brokers can store its checkpoints.
 func (p *Processor) rejectReason() string {
 	switch {
 	case p.Role.IsMaster():
@@ -388,8 +387,8 @@ func (c *popCall) collect() {
 	}
 }
 
-// popRetryTopics pops from one of the group's retry topics for c.topic. It does not mix them,
-// because clients cannot tell their messages apart.
+// popRetryTopics pops from one of the group's retry topics for c.topic. It does not mix the two versions of the retry topic in
+// one response, because clients cannot tell their messages apart.
 func (c *popCall) popRetryTopics(chance int32) {
 	versions, before := c.p.Config.Get().RetryTopicVersions(), c.body.messages
 	for i := range versions {
@@ -401,8 +400,8 @@ func (c *popCall) popRetryTopics(chance int32) {
 	}
 }
 
-// popTopic starts at the queue of the first priority or else at a random one, so that a backlog in the first queues
-// does not starve the others.
+// popTopic pops from all queues of a topic. A pop by priority starts at the queue of the first priority. Any other pop starts at
+// a random queue, so that a backlog in the first queues does not starve the other queues.
 func (c *popCall) popTopic(t *meta.Topic, retry int32) {
 	n := t.ReadQueueNums
 	from, step := rand.Int32N(max(1, n)), int32(1)
@@ -413,8 +412,8 @@ func (c *popCall) popTopic(t *meta.Topic, retry int32) {
 		from = 0
 	}
 	for i := range n {
-		// Concurrent pops may have used up the room. Queue 0 is exempt, because retries are never rejected, and the
-		// broker creates retry topics with one queue.
+		// Concurrent pops may have filled the tables since the request was admitted. Queue 0 is exempt, because retries are never
+		// rejected, and the broker creates retry topics with one queue.
 		if id := (from + i*step) % n; id == 0 || c.p.admit(t, c.group.GroupName, id) == nil {
 			c.popQueue(t, id, retry)
 		}
@@ -440,7 +439,7 @@ func (c *popCall) reply(code protocol.ResponseCode, remark string) {
 	c.r.Reply(resp)
 }
 
-// appendNumber appends a separator, unless it is the first, and a number.
+// appendNumber appends separator and then n in decimal. A separator of 0 is omitted.
 func appendNumber(dst []byte, separator byte, n int64) []byte {
 	if separator != 0 {
 		dst = append(dst, separator)

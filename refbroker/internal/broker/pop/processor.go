@@ -136,7 +136,7 @@ func (p *Processor) ReviveLags() (lags []ReviveLag) {
 // OnArrival wakes the held requests that may want a dispatched message. It does not block.
 func (p *Processor) OnArrival(a store.Arrival) {
 	if p.HeldCount() > 0 {
-		p.wakeForArrival(a) // separate, because a escapes to the heap there
+		p.wakeForArrival(a) // a separate function, because the argument escapes to the heap there
 	}
 }
 

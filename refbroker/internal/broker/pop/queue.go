@@ -30,10 +30,10 @@ type QueueKey struct {
 	Queue int32
 }
 
-// queueState is a group's state in a queue. mu is held while messages are taken from it, so that no two pops
-// get the same ones.
+// queueState is a group's state in a queue. mu is held while messages are taken from the queue, so that no two pops get the same
+// messages.
 type queueState struct {
-	mu       task.Mutex   // an acting master holds it while it stores a checkpoint on another broker
+	mu       task.Mutex   // an acting master holds mu while it stores a checkpoint on another broker
 	order    sync.Mutex   // guards the order info together with the offset; never held during disk reads
 	inFlight atomic.Int64 // messages that were popped since the start and are not acknowledged
 }
@@ -91,8 +91,8 @@ func (t *queueTable) overThreshold(k QueueKey, cfg *config.Config) bool {
 	return cfg.PopThresholdEnable && t.inFlight(k) > cfg.PopThreshold
 }
 
-// resetInFlight clears the in-flight counts when the broker becomes master again: those messages were
-// acknowledged or revived elsewhere.
+// resetInFlight clears the in-flight counts when the broker becomes master again: the counted messages were acknowledged or
+// revived elsewhere.
 func (t *queueTable) resetInFlight() {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -101,7 +101,7 @@ func (t *queueTable) resetInFlight() {
 	}
 }
 
-// releaseInFlight counts messages as no longer in flight, and wakes requests that may now get others.
+// releaseInFlight counts messages as no longer in flight, and wakes requests that may now get more messages.
 func (p *Processor) releaseInFlight(k QueueKey, messages int64) {
 	q := p.queues.find(k)
 	if q == nil {
@@ -186,7 +186,7 @@ func (c *popCall) countRemaining(k QueueKey) bool {
 func (c *popCall) popLockedQueue(k QueueKey, q *queueState, retry int32) {
 	defer q.mu.Unlock()
 	p, cfg, id := c.p, c.p.Config.Get(), k.Queue
-	if p.Topics.Get(k.Topic) == nil { // deleted meanwhile; it may be created again, without offsets
+	if p.Topics.Get(k.Topic) == nil { // the topic was deleted meanwhile; it may be created again, without offsets
 		return
 	}
 	at := c.startOffset(k, q, retry)
@@ -246,8 +246,8 @@ func (p *Processor) applyReset(k QueueKey, q *queueState) (at int64, reset bool)
 	return at, reset
 }
 
-// initialOffset returns where a group without an offset begins. As in Java, it begins with the last
-// message, or with the first one if all messages are still in memory.
+// initialOffset returns where a group without an offset begins. As in Java, it begins with the last message, or with the first
+// message if all messages are still in memory.
 func (c *popCall) initialOffset(k QueueKey, retry int32) int64 {
 	s := c.p.Store
 	if c.h.InitMode == protocol.PopFromMin || retry != protocol.PopNormal {
@@ -259,8 +259,8 @@ func (c *popCall) initialOffset(k QueueKey, retry int32) int64 {
 	return max(0, s.MaxOffset(k.Topic, k.Queue)-1)
 }
 
-// read reads messages from the store. If there is nothing at the offset at, it continues at
-// the nearest one, and returns that.
+// read reads messages from the store, starting at the offset at. If the queue does not have that offset, read commits the nearest
+// valid offset and reads from there. It returns the offset at which it has read.
 func (c *popCall) read(k QueueKey, at int64, res *store.GetResult) int64 {
 	q := store.GetQuery{
 		Topic: k.Topic, Queue: k.Queue, Offset: at, MaxMessages: int(c.h.MaxMsgNums) - c.body.messages,
@@ -278,8 +278,8 @@ func (c *popCall) read(k QueueKey, at int64, res *store.GetResult) int64 {
 	return at
 }
 
-// claim makes the messages invisible to other pops: an ordered pop blocks the queue, and any other writes a
-// checkpoint. It returns false if that fails.
+// claim makes the messages invisible to other pops: an ordered pop blocks the queue, and any other pop writes a checkpoint. It
+// returns false if that fails.
 func (c *popCall) claim(k QueueKey, q *queueState, at int64, res *store.GetResult) bool {
 	if c.h.Order {
 		return c.claimOrdered(k, q, at, res)
@@ -352,8 +352,8 @@ func appendPopQueue(dst []byte, retry, queue int32) []byte {
 	return appendNumber(appendNumber(dst, 0, int64(retry)), ' ', int64(queue))
 }
 
-// rewriteTopic gives messages from a retry topic the topic in the request, and adds POP_CK, which says where
-// they are stored. A message without room for that stays unchanged; clients also know the retry topic's name.
+// rewriteTopic gives messages from a retry topic the topic in the request, and adds POP_CK, which says where the message is
+// stored. A message that has no room for POP_CK stays unchanged; clients also know the retry topic's name.
 func (c *popCall) rewriteTopic(records []byte, info *protocol.PopInfo) {
 	body := c.body
 	for len(records) > 0 {

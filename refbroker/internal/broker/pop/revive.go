@@ -20,11 +20,12 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// ReviveGroup is the group of the revivers. Its offset in a queue is that of the last checkpoint that is finished.
+// ReviveGroup is the group of the revivers. The group's committed offset in a queue is the offset of the last finished
+// checkpoint, not of the next record.
 const ReviveGroup = "CID_RMQ_SYS_REVIVE_GROUP"
 
-// reviveQueues returns how many queues of the revive topic are in use. topics.json keeps the number
-// of the first start, but Java's broker goes by reviveQueueNum, and may have left records in more.
+// reviveQueues returns how many queues of the revive topic are in use. That is the larger of two numbers: topics.json keeps the
+// number from the first start, but Java's broker uses the current reviveQueueNum, and may have left records in further queues.
 func (p *Processor) reviveQueues() int32 {
 	queues := max(1, p.queues.reviveQueues)
 	if t := p.Topics.Get(p.Topics.ReviveTopic()); t != nil {
@@ -36,15 +37,15 @@ func (p *Processor) reviveQueues() int32 {
 // reviver reads one queue of the revive topic and redelivers unacknowledged messages (Java: PopReviveService,
 // which reads each part of the queue several times).
 //
-// It keeps the checkpoints that are not due yet in memory, with their acknowledgements. Once no more
-// acknowledgements can arrive for the first one, it copies the remaining messages to the retry topic and
-// commits past the checkpoint. After a crash, some messages may be delivered twice.
+// The reviver keeps the checkpoints that are not due yet in memory, with their acknowledgements. Once no more acknowledgements
+// can arrive for the first checkpoint, the reviver copies the unacknowledged messages to the retry topic and commits past the
+// checkpoint. After a crash, some messages may be delivered twice.
 type reviver struct {
 	p          *Processor
 	queue      int32
 	next       int64 // offset of the next record to read
 	seen       int64 // all records not read yet were due after this time, ms
-	maxPending int   // checkpoints to keep in memory, if the first can be finished without reading more
+	maxPending int   // limit of pending; exceeded if the first checkpoint cannot be finished without reading more
 	pending    []*pendingCheckpoint
 	byKey      map[reviveKey]*pendingCheckpoint
 	res        store.GetResult
@@ -67,8 +68,8 @@ type reviveKey struct {
 	start, popTime       int64
 }
 
-// reviveMargin is the minimum time between the end of a message's invisible time and its redelivery, in ms. An
-// acknowledgement within it still counts.
+// reviveMargin is the minimum time between the end of a message's invisible time and its redelivery, in ms. An acknowledgement
+// within this margin still counts.
 const reviveMargin = 2000
 
 // maxPendingCheckpoints bounds a reviver's memory to about ten megabytes.
@@ -83,7 +84,7 @@ func (p *Processor) runRevive(stop <-chan struct{}) {
 	p.revivers.Store(&all)
 	defer p.revivers.Store(nil)
 	var running sync.WaitGroup
-	for _, v := range all { // concurrently, because one may have to wait for another broker
+	for _, v := range all { // concurrently, because a reviver may have to wait for another broker
 		running.Go(func() { v.loop(stop) })
 	}
 	running.Wait()
@@ -196,10 +197,10 @@ func (v *reviver) readNew(stop <-chan struct{}) (more bool, err error) {
 	return false, nil
 }
 
-// handleRecord handles one record. An acknowledgement without a checkpoint belongs to one that is finished.
+// handleRecord handles one record. An acknowledgement without a checkpoint belongs to a checkpoint that is already finished.
 func (v *reviver) handleRecord(m *protocol.Message, at int64) {
 	tag, _ := protocol.Property(m.Properties, protocol.PropTags)
-	v.text = append(v.text[:0], m.Body...) // decoding changes it
+	v.text = append(v.text[:0], m.Body...) // a copy, because decoding modifies the bytes
 	var err error
 	switch tag {
 	case protocol.TagPopCheckpoint:
@@ -242,8 +243,8 @@ func (p *pendingCheckpoint) key() reviveKey {
 	return reviveKey{p.Topic, p.Group, p.BrokerName, p.QueueID, p.StartOffset, p.PopTime}
 }
 
-// revive redelivers the unacknowledged messages of a checkpoint. Those that fail get a new checkpoint, so that
-// they do not delay others. After an error the whole checkpoint is retried.
+// revive redelivers the unacknowledged messages of a checkpoint. Messages that cannot be redelivered get a new checkpoint, so
+// that they do not delay other checkpoints. After an error the whole checkpoint is retried.
 func (v *reviver) revive(ck *protocol.PopCheckpoint) error {
 	p := v.p
 	remote := p.isRemoteTopic(ck)
@@ -312,7 +313,7 @@ func (v *reviver) postpone(ck *protocol.PopCheckpoint, cause error) error {
 	return nil
 }
 
-// reviveOne puts a message into the group's retry topic, if it is still there.
+// reviveOne puts a message into the group's retry topic, if the message is still in its queue.
 func (v *reviver) reviveOne(ck *protocol.PopCheckpoint, offset int64) error {
 	if ck.BrokerName == v.p.Config.Get().BrokerName {
 		return v.reviveLocal(ck, offset)
@@ -384,8 +385,8 @@ func (v *reviver) putRetry(ck *protocol.PopCheckpoint, m *protocol.Message) erro
 	return nil
 }
 
-// ensureRetryTopic returns the retry topic for the messages of a checkpoint, and creates it if
-// it does not exist and consumers look for it here.
+// ensureRetryTopic returns the name of the retry topic for the messages of a checkpoint. A master creates the topic if it is
+// missing, unless only other brokers have the original topic.
 func (p *Processor) ensureRetryTopic(ck *protocol.PopCheckpoint) string {
 	name := ck.Topic
 	if !meta.IsRetryTopic(name) {
@@ -404,9 +405,9 @@ func (p *Processor) ensureRetryTopic(ck *protocol.PopCheckpoint) string {
 	return name
 }
 
-// When messages are popped from a slave that acts as master, another broker stores the checkpoints. To
-// redeliver, that broker fetches the messages from the slave and appends them to its own retry topics. If it
-// lacks the original topic, consumers would not look there, so it sends them to a master that has it.
+// When messages are popped from a slave that acts as master, another broker stores the checkpoints. To redeliver, that broker
+// fetches the messages from the slave and appends them to its own retry topics. If that broker lacks the original topic,
+// consumers would not pop from its retry topics, so it sends the messages to a master that has the original topic.
 
 // errUnreachable means that another broker is needed, but cannot be reached.
 var errUnreachable = errors.New("the other broker cannot be reached")
@@ -458,8 +459,8 @@ func (p *Processor) fetchMessage(ck *protocol.PopCheckpoint, offset int64) (*pro
 	return m, nil
 }
 
-// isUnreadable reports whether a pull that found nothing stayed at an offset within the queue, as it does while the
-// store repairs the record.
+// isUnreadable reports whether a pull that found nothing stayed at an offset within the queue, which happens while the store
+// repairs the record.
 func isUnreadable(resp *protocol.Command, offset int64) bool {
 	var h protocol.PullMessageResponseHeader
 	return h.Decode(resp.Fields) == nil && h.NextBeginOffset == offset && h.MinOffset <= offset && offset < h.MaxOffset
@@ -517,7 +518,7 @@ func (r *reviveRecord) build(p *Processor, queue int32, due int64, tag string, w
 	r.m = protocol.Message{
 		Topic: p.Topics.ReviveTopic(), QueueID: queue, Body: r.body, BornTimestamp: time.Now().UnixMilli(), BornHost: p.Store.Host(),
 	}
-	if !p.Role.IsMaster() { // another broker stores it, with its own timer
+	if !p.Role.IsMaster() { // another broker stores the record, with its own timer
 		r.props, r.m.Properties = props, protocol.UnsafeString(props)
 		return store.PutOK
 	}

@@ -26,9 +26,10 @@ const (
 	coldReaderTTL = time.Minute     // a group is forgotten this long after its last cold read
 )
 
-// coldReads throttles groups that read much cold data, because a disk that is busy with them delays everyone
-// else. It counts the cold bytes of each group per interval. Once a group, or all together, exceed their limit,
-// further cold pulls are delayed until the next interval. As in Java, pops are exempt.
+// coldReads throttles groups that read much cold data, because a disk that is busy with cold reads delays everyone else. It
+// counts the cold bytes of each group per interval. Once a group exceeds its limit, or all groups together exceed the global
+// limit, further cold pulls of that interval are throttled. A push consumer gets SYSTEM_BUSY; any other pull is held for
+// coldHoldTime, and then gets at most one message if the group is still over the limit. As in Java, pops are exempt.
 type coldReads struct {
 	Deps
 	holds  *heldPulls
@@ -38,7 +39,7 @@ type coldReads struct {
 	readers  map[string]protocol.ColdReads // by group
 	total    int64                         // bytes of all groups in this period
 	limits   map[string]int64              // bytes in a period, from administrators
-	adapted  map[string]int64              // the same for other groups, from adapt
+	adapted  map[string]int64              // limits of the other groups, set by adapt
 	headroom []float64                     // unused bytes of the last intervals, see trend
 }
 
@@ -64,7 +65,7 @@ func (c *coldReads) throttle(p *pullCall) bool {
 	return false
 }
 
-// isExemptFromColdLimit reports whether a group is one of the system's or of its tools.
+// isExemptFromColdLimit reports whether a group belongs to RocketMQ itself or to its tools.
 func isExemptFromColdLimit(group string) bool {
 	switch group {
 	case "DEFAULT_CONSUMER", "SCHEDULE_CONSUMER", "__MONITOR_CONSUMER":
@@ -98,7 +99,7 @@ func (c *coldReads) limit(cfg *config.Config, group string) int64 {
 	return cfg.CgColdReadThreshold
 }
 
-// coldCounter wraps a filter and counts the cold bytes read, including those of messages that the filter drops.
+// coldCounter wraps a filter and counts the cold bytes read, including the bytes of messages that the filter drops.
 type coldCounter struct {
 	other store.Filter // nil: all messages
 	reads *coldReads
@@ -154,8 +155,9 @@ func (c *coldReads) endInterval() {
 	c.total = 0
 }
 
-// adapt raises the limits of the groups that have reached them by a half, or lowers the three
-// highest by a fifth. It leaves those from administrators alone.
+// adapt changes the groups' limits. If there is headroom, it raises by a half each limit that its group has reached. If the
+// groups read too much, it lowers the three highest adapted limits by a fifth. Limits that administrators have set are never
+// changed.
 func (c *coldReads) adapt(cfg *config.Config) {
 	trend := c.trend(cfg)
 	if trend > 0 && c.total <= cfg.GlobalColdReadThreshold {
@@ -174,9 +176,9 @@ func (c *coldReads) adapt(cfg *config.Config) {
 	}
 }
 
-// trend returns a positive value if the limits may rise, and a negative one if they must fall. Without
-// usePIDColdCtrStrategy it considers only the last interval. With it, it is a PID controller with Java's
-// weights, whose set point is 80% of the global threshold and whose integral spans ten intervals.
+// trend returns a positive value if the limits may rise, and a negative value if they must fall. Without usePIDColdCtrStrategy it
+// considers only the last interval. With usePIDColdCtrStrategy, it is a PID controller with Java's weights, whose set point is
+// 80% of the global threshold and whose integral spans ten intervals.
 func (c *coldReads) trend(cfg *config.Config) float64 {
 	if !cfg.UsePIDColdCtrStrategy {
 		return float64(cfg.GlobalColdReadThreshold - c.total)

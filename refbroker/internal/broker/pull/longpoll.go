@@ -15,9 +15,9 @@ import (
 
 // heldPulls holds the pulls that wait for messages.
 //
-// A pull is in queues and due until it is removed and run again: when a matching message arrives, on timeout,
-// or when the periodic recheck finds messages in its queue. A paused pull is only in due, because no message
-// wakes it. Only the goroutine that removes a pull may run it, so it runs once.
+// A held pull is in both the fields queues and due until it is removed and run again: when a matching message arrives, on
+// timeout, or when the periodic recheck finds messages in its queue. A paused pull is only in due, because no message wakes it.
+// Only the goroutine that removes a pull may run it, so the pull runs once.
 //
 // Dispatch, which serves all topics, needs mu. Removing a pull therefore takes no time proportional to its
 // queue's list, and an arrival evaluates at most CrowdedQueue filters.
@@ -31,7 +31,7 @@ type heldPulls struct {
 	due    deadlines
 	closed bool
 	alarm  chan struct{}
-	next   time.Time   // when run looks at due again at the latest
+	next   time.Time   // the latest time at which run checks due again
 	inline []*pullCall // woken, and left to runInline
 
 	ready task.WakeList[*pullCall]
@@ -42,7 +42,7 @@ type queueKey struct {
 	queue int32
 }
 
-// deadlines is a heap of requests. The one with the earliest deadline is at the top.
+// deadlines is a heap of held pulls, with the earliest deadline at the top.
 type deadlines []*pullCall
 
 func (d deadlines) Len() int { return len(d) }
@@ -74,8 +74,8 @@ const (
 	// CrowdedQueue is the number of pulls held for a queue beyond which a message wakes them regardless of
 	// their filters.
 	CrowdedQueue = 256
-	// FullQueue bounds how many pulls one message wakes. Once a queue holds as many, a connection with more than
-	// CrowdedQueue pending requests may add none. It leaves room for a proxy or a process with thousands of groups.
+	// FullQueue bounds how many pulls one message wakes. Once a queue has this many held pulls, a connection with more than
+	// CrowdedQueue pending requests may add no more. The value leaves room for a proxy or a process with thousands of groups.
 	FullQueue = 4096
 )
 
@@ -272,8 +272,8 @@ func (h *heldPulls) run(stop <-chan struct{}) {
 	}
 }
 
-// takeExpired removes the pulls whose deadline has passed, and returns the time to the next deadline. It does
-// not visit the others, because dispatch waits for the lock.
+// takeExpired removes the pulls whose deadline has passed, and returns the time to the next deadline. It does not visit the other
+// pulls, because dispatch waits for the lock.
 func (h *heldPulls) takeExpired(now time.Time) (expired []*pullCall, next time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

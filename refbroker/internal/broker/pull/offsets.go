@@ -22,7 +22,7 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 	if history != nil && err == nil {
 		part := history.At(offset)
 		if part.BrokerName != p.Config.Get().BrokerName {
-			go p.commitRemote(r, k, part, statictopic.Physical(part, offset)) // the reader of the connection must not wait for it
+			go p.commitRemote(r, k, part, statictopic.Physical(part, offset)) // the reader must not wait for that broker
 			return
 		}
 		queue, offset = part.QueueID, statictopic.Physical(part, offset)
@@ -58,10 +58,10 @@ func (p *Processor) queryConsumerOffset(r *remoting.Request) {
 	switch {
 	case !ok:
 		return
-	case len(history) == 1 && history[0].LogicOffset == 0: // its offsets are the physical ones
+	case len(history) == 1 && history[0].LogicOffset == 0: // logical and physical offsets are equal
 		queue = history[0].QueueID
 	case history != nil:
-		go p.replyLogicalCommitted(r, k, history) // others must not wait for the brokers that have the parts
+		go p.replyLogicalCommitted(r, k, history) // other requests must not wait for the brokers that have the parts
 		return
 	}
 	at := p.Offsets.Query(k, queue)

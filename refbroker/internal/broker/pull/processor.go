@@ -90,7 +90,7 @@ func (p *Processor) IsAwaited(topic string, queue int32) bool {
 	return p.holds.countFor(queueKey{topic, queue}) > 0
 }
 
-// WakeGroup runs a group's held pulls for a queue again, after its offset was reset.
+// WakeGroup runs a group's held pulls for a queue again, after the group's offset was reset.
 func (p *Processor) WakeGroup(k protocol.TopicGroup, queue int32) {
 	p.holds.wakeGroup(queueKey{k.Topic, queue}, k.Group)
 }

@@ -43,15 +43,15 @@ type pullState struct {
 	retryFilter meta.RetryFilter // for a retry topic
 	filter      store.Filter     // selects the messages; nil for all
 	key         protocol.TopicGroup
-	woken       bool // second run: it is not held again, and does not commit
+	woken       bool // second run: the pull is not held again, and does not commit
 
 	logical int32               // the number of a logical queue
-	history statictopic.History // its parts; nil for a physical one
-	part    *statictopic.Part   // the one that is read; h has its queue and offsets
+	history statictopic.History // parts of the logical queue; nil for a physical queue
+	part    *statictopic.Part   // the part that is read; h has its queue and offsets
 
-	deadline time.Time // while it is held
-	due      int       // its index in heldPulls.due
-	slot     int       // its index in its list in heldPulls.queues; -1: paused
+	deadline time.Time // set while the pull is held
+	due      int       // index in heldPulls.due
+	slot     int       // index in the queue's list in heldPulls.queues; -1: paused
 }
 
 // pullBody holds the result of a Get until it is written to the connection.
@@ -74,8 +74,11 @@ func newPullBody() *pullBody {
 	return p
 }
 
-// IsQuick reports whether a pull may run in the reader of its connection. That applies to a consumer that has caught up: its pull
-// is held, or gets one message from memory. The offsets of a static topic are not those of its queues.
+// IsQuick reports whether a pull may run in the reader of its connection. This is true for a consumer that has caught up: its
+// pull is held, or gets one message from memory. Pulls from static topics are excluded, because their logical offsets differ from
+// the offsets in the store.
+//
+// IsQuick does not wait, but the pull itself can wait up to 100 ms for a stalled dispatcher.
 func (p *Processor) IsQuick(r *remoting.Request) bool {
 	h := &remoting.Scratch[pullCall](r).h
 	if h.Decode(r.Fields) != nil {
@@ -269,8 +272,8 @@ func (c *pullCall) storeFilter() store.Filter {
 	return nil
 }
 
-// read commits the offset in the request, and reads messages from the store. After an operator has
-// reset the group's offset it does neither: the offsets in the request are old ones.
+// read commits the offset in the request, and reads messages from the store. After an operator has reset the group's offset, read
+// does neither, because the offsets in the request are outdated.
 func (c *pullCall) read(res *store.GetResult) {
 	h := &c.h
 	if c.p.Config.Get().UseServerSideResetOffset {
@@ -292,7 +295,7 @@ func (c *pullCall) read(res *store.GetResult) {
 	c.p.Stats.ObserveGetTime(time.Since(began))
 }
 
-// pullCode returns the response code for a status. moved reports whether the request had an offset.
+// pullCode returns the response code for a status. moved means that the request's offset was not 0.
 func pullCode(s store.GetStatus, moved bool) protocol.ResponseCode {
 	switch s {
 	case store.Found:
@@ -366,12 +369,12 @@ func (c *pullCall) hold(stalled bool) {
 
 const remarkTooManyPolls = "[TOO_MANY_POLLS]this connection has too many waiting requests, start flow control for a while"
 
-// slaveResponseCode returns the response code on a slave. The master may have messages that the slave lacks, so
-// the slave corrects a consumer's offset only with offsetCheckInSlave. A consumer that is ahead of the slave, or
-// before the start of its log, is redirected to the master, or held if there is none.
+// slaveResponseCode returns the response code on a slave. The master may have messages that the slave lacks, so the slave
+// corrects a consumer's offset only with offsetCheckInSlave. A consumer that is ahead of the slave, or before the start of its
+// log, is redirected to the master, or held if no master is reachable.
 //
-// A consumer that has caught up is held here. Redirected to a master that has just returned, it would poll this
-// slave in a busy loop until it learns the new route, for up to 30 s.
+// A consumer that has caught up is held here. If such a consumer were redirected to a master that has just returned, it would
+// poll this slave in a busy loop until it learns the new route, for up to 30 s.
 func (c *pullCall) slaveResponseCode(res *store.GetResult, code protocol.ResponseCode) protocol.ResponseCode {
 	if c.p.Config.Get().OffsetCheckInSlave {
 		return code

@@ -27,7 +27,7 @@ func (c *pullCall) toPart() (protocol.ResponseCode, string) {
 	if c.history.At(h.CommitOffset) == c.part {
 		h.CommitOffset = statictopic.Physical(c.part, h.CommitOffset)
 	} else {
-		h.SysFlag &^= protocol.PullCommitOffset // the offset also comes in a request of its own
+		h.SysFlag &^= protocol.PullCommitOffset // the client also commits the offset in a separate request
 	}
 	h.QueueID, h.QueueOffset = c.part.QueueID, statictopic.Physical(c.part, h.QueueOffset)
 	return protocol.RespSuccess, ""
@@ -38,8 +38,8 @@ func (c *pullCall) isRemotePart() bool {
 	return c.part != nil && c.part.BrokerName != c.p.Config.Get().BrokerName
 }
 
-// forward relays the pull to the broker that has the part. That broker does not hold it, because an old part
-// gets no new messages.
+// forward relays the pull to the broker that has the part. That broker does not hold the pull, because an old part gets no new
+// messages.
 func (c *pullCall) forward() {
 	h := c.h
 	h.SysFlag = h.SysFlag&^(protocol.PullSuspend|protocol.PullCommitOffset) | protocol.PullSubscription
@@ -95,11 +95,11 @@ func (c *pullCall) toLogical(code protocol.ResponseCode, whole bool) protocol.Re
 		a = c.history.Translate(c.part, a)
 	}
 	c.out.NextBeginOffset, c.out.MinOffset, c.out.MaxOffset = a.Next, a.Min, a.Max
-	c.out.OffsetDelta = statictopic.Logical(c.part, 0) // of the offsets in the messages
+	c.out.OffsetDelta = statictopic.Logical(c.part, 0) // to be added to the queue offsets in the messages
 	return a.Code
 }
 
-// A group's committed offset is stored on the broker that has the part containing it. It therefore stays valid
+// A group's committed offset is stored on the broker that has the part that contains the offset. The offset therefore stays valid
 // when the queue moves while old messages are still unconsumed.
 
 // resolveHistory returns the parts of the logical queue that a request names, of which at least one has a start
@@ -139,8 +139,8 @@ func (p *Processor) queryLogicalQueue(r *remoting.Request, query offsetQuery, to
 	query.reply(r, n)
 }
 
-// partAt returns the part in which a message of a time would be: the last one with a message
-// that is not newer, or the first.
+// partAt returns the part in which a message stored at ms would be: the last part whose first message is not newer than ms, or
+// else the first part.
 func (p *Processor) partAt(topic string, h statictopic.History, ms int64) (*statictopic.Part, error) {
 	found := h.At(0)
 	for part := h.Next(found); part != nil; part = h.Next(part) {
@@ -219,7 +219,7 @@ func (p *Processor) replyLogicalCommitted(r *remoting.Request, k protocol.TopicG
 // the part's offsets. The part is nil if there is none.
 func (p *Processor) lastCommitted(k protocol.TopicGroup, h statictopic.History) (part *statictopic.Part, at int64, err error) {
 	for i := len(h) - 1; i >= 0; i-- {
-		if h[i].LogicOffset < 0 { // nobody can have read it
+		if h[i].LogicOffset < 0 { // the part has no start offset yet, so nobody can have read it
 			continue
 		}
 		if at, err = p.committedIn(k, &h[i]); err != nil || at >= 0 {
@@ -242,9 +242,9 @@ func (p *Processor) committedIn(k protocol.TopicGroup, part *statictopic.Part) (
 	return offsetIn(resp, err)
 }
 
-// CleanMappings prunes the mappings of static topics (Java: TopicQueueMappingCleanService). It removes the
-// first part of a queue once its messages have expired, and queues that have moved on from the broker that took
-// them over from this one.
+// CleanMappings prunes the mappings of static topics (Java: TopicQueueMappingCleanService). It removes the first part of a queue
+// once the part's messages have expired. It also removes a queue that has moved at least twice: from this broker to a second
+// broker, and from there to a third.
 func (p *Processor) CleanMappings() {
 	all, _ := p.Topics.Mappings()
 	for name := range all {
@@ -261,7 +261,7 @@ func (p *Processor) CleanMappings() {
 	}
 }
 
-// neededQueues returns the histories of a static topic without what is no longer needed.
+// neededQueues returns the histories of a static topic's queues, without the parts and queues that CleanMappings removes.
 func (p *Processor) neededQueues(t *meta.Topic) map[int32][]statictopic.Part {
 	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
 	defer cancel()
@@ -295,8 +295,8 @@ func (p *Processor) isFirstPartExpired(topic string, h statictopic.History) bool
 	return err == nil && end <= begin
 }
 
-// moveOffsets moves the groups whose offset is in the first part of a queue to the start of the second. Once
-// the first part is removed they would otherwise count as new, and might start at the end of the queue.
+// moveOffsets moves the groups whose offset is in the first part of a queue to the start of the second part. Once the first part
+// is removed, these groups would otherwise count as new, and might start at the end of the queue.
 func (p *Processor) moveOffsets(topic string, h statictopic.History) error {
 	groups, err := p.groupsIn(topic, &h[0])
 	for _, group := range groups {

@@ -9,16 +9,16 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// EscapeBridge stores the messages that the broker produces itself, for delayed delivery, the timer and POP. A
-// master appends them to its own store. A slave that acts as master must not, and sends them to another group's
-// master that has the topic: one in the same container or, with enableRemoteEscape, any.
+// EscapeBridge stores the messages that the broker produces itself, for delayed delivery, the timer and POP. A master appends
+// them to its own store. A slave that acts as master must not append to its store, and sends the messages to another group's
+// master that has the topic. That master must be in the same container, unless enableRemoteEscape is set.
 type EscapeBridge struct {
 	*store.Store
 	w *Writer
 }
 
-// Lookup also finds a message that was dispatched but is no longer confirmed, because a replica that lacks it
-// has joined the SyncStateSet. Delayed delivery would otherwise skip it.
+// Lookup is Store.Lookup, but also finds a message that was dispatched and is no longer confirmed. This happens when a
+// replica that lacks the message joins the SyncStateSet. Delayed delivery would otherwise skip the message.
 func (b EscapeBridge) Lookup(phys int64, f func(record []byte) error) error {
 	return b.LookupUnconfirmed(phys, f)
 }
@@ -37,7 +37,7 @@ func (b EscapeBridge) FinishAppend(res *store.PutResult) {
 	res.Pending = res.Pending || ok && res.End > 0 && b.w.Role.ControllerMode()
 }
 
-// BeginAppend is the first half of Append. A message for another broker is already stored there when it returns.
+// BeginAppend is the first half of Append. A message for another broker is already stored there when BeginAppend returns.
 func (b EscapeBridge) BeginAppend(m *protocol.Message) store.PutResult {
 	if b.w.Role.StoresLocally() {
 		if _, enough := b.w.Role.RequiredAcks(); !enough {
@@ -59,9 +59,9 @@ func (b EscapeBridge) BeginAppend(m *protocol.Message) store.PutResult {
 	return store.PutResult{Status: store.PutOK, Count: 1, Size: int32(len(m.Body))}
 }
 
-// AwaitFlush calls w when the log up to end is on disk and, in controller mode, on the required replicas. The
-// next master might otherwise deliver the message again, or lack it but consider it delivered. Neither can
-// happen without elections: a slave applies no offsets that are ahead of its log, and a master's log is never
+// AwaitFlush calls w when the log up to end is on disk and, in controller mode, on the required replicas. If the replicas
+// were not awaited, the next master might deliver the message again, or might lack the message but consider it delivered.
+// Neither can happen without elections: a slave applies no offsets that are ahead of its log, and a master's log is never
 // truncated.
 func (b EscapeBridge) AwaitFlush(end int64, w store.Waiter) {
 	if b.w.Role.ControllerMode() {
@@ -114,9 +114,9 @@ func (w *Writer) escapeHeader(m *protocol.Message) *protocol.SendMessageRequestH
 	}
 }
 
-// EscapeTarget returns a queue on another master for a message. If none has the topic, it returns queue -1
-// (any) on one that creates topics automatically. It does not do that for revived POP messages, because
-// consumers look for those only on brokers that have the original topic.
+// EscapeTarget returns a queue on another master for a message. If no other master has the topic, it returns queue -1 (any)
+// on a master that creates topics automatically. This fallback does not apply to revived POP messages, because consumers look
+// for these messages only on brokers that have the original topic.
 func (w *Writer) EscapeTarget(ctx context.Context, m *protocol.Message) (addr string, queue int32, err error) {
 	if addr, queue, err = w.remoteQueue(ctx, m.Topic); addr != "" || err != nil {
 		return addr, queue, err
@@ -142,9 +142,9 @@ func (w *Writer) remoteQueue(ctx context.Context, topic string) (addr string, qu
 	return addr, queue, nil
 }
 
-// ForwardIfRemapped sends a delayed or committed message to the new leader if its static queue has moved since
-// the original send, because consumers may be past the local part. It returns false if the message must be
-// stored here. That includes an unreachable leader, so that other messages are not blocked.
+// ForwardIfRemapped sends a delayed or committed message to the new leader if its static queue has moved since the original
+// send, because consumers may be past the local part. It returns false if the message must be stored here. It also returns
+// false if the leader is unreachable, so that other messages are not blocked.
 func (w *Writer) ForwardIfRemapped(m *protocol.Message) bool {
 	t := w.Topics.Get(m.Topic)
 	if t == nil || t.Mapping == nil {
@@ -157,7 +157,7 @@ func (w *Writer) ForwardIfRemapped(m *protocol.Message) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
 	defer cancel()
 	own := *m
-	own.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTransactionPrepared) // its transaction has ended
+	own.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTransactionPrepared) // the transaction has ended
 	addr, err := w.Routes.StaticQueueLeader(ctx, m.Topic, queue)
 	if err == nil {
 		err = w.SendTo(ctx, addr, queue, &own)

@@ -25,15 +25,15 @@ type Properties struct {
 	HasTimer     bool // a timer property is set
 	Timer        TimerRequest
 	NoWait       bool // WAIT=false: wait for neither disk nor replicas
-	Lite         bool // it is for a lite topic
-	sharded      bool // it has a sharding key
+	Lite         bool // the message is for a lite topic
+	sharded      bool // the message has a sharding key
 	dirty        bool // some properties must be changed or removed before they are stored
 	DeadLetter   bool
 	Capped       bool // CapDelay has lowered DelayLevel
-	ForBatch     bool // they apply to all messages of a batch
+	ForBatch     bool // the properties apply to all messages of a batch
 }
 
-// Parse resets p from encoded properties, which it keeps referring to. It does not allocate.
+// Parse resets p from encoded properties. The strings in p alias properties, so Parse does not allocate.
 func (p *Properties) Parse(properties string) {
 	*p = Properties{Raw: properties}
 	protocol.EachProperty(properties, func(name, value string) bool {
@@ -89,7 +89,7 @@ func (p *Properties) MessageType() string {
 	return stats.TypeNormal
 }
 
-// TakePriority returns the priority of a single message, or -1 if it has no valid one. A message of another type
+// TakePriority returns the priority of a single message, or -1 if the message has no valid priority. A message of another type
 // loses its priority, and is stored without it.
 func (p *Properties) TakePriority() int32 {
 	if p.priority == "" {
@@ -129,8 +129,8 @@ func (p *Properties) isStored(name string) bool {
 	return true
 }
 
-// AppendStored appends the properties of a single message in the form in which they are
-// stored. If the client gave no UNIQ_KEY, a new one comes last.
+// AppendStored appends the properties of a single message in the form in which they are stored. If the client gave no UNIQ_KEY, a
+// generated UNIQ_KEY is appended last.
 func (p *Properties) AppendStored(dst []byte, cfg *config.Config) []byte {
 	dst = p.AppendCommon(dst, cfg)
 	if p.DeadLetter || p.Capped {
@@ -145,7 +145,7 @@ func (p *Properties) AppendStored(dst []byte, cfg *config.Config) []byte {
 	return dst
 }
 
-// AppendCommon appends the client's properties, and those that all messages get.
+// AppendCommon appends the client's properties, and the properties that the broker adds to every message.
 func (p *Properties) AppendCommon(dst []byte, cfg *config.Config) []byte {
 	if p.dirty || p.ForBatch || p.DeadLetter || p.Capped || p.HasTimer && p.DelayLevel > 0 {
 		protocol.EachProperty(p.Raw, func(name, value string) bool {
@@ -166,7 +166,7 @@ func (p *Properties) AppendCommon(dst []byte, cfg *config.Config) []byte {
 type TimerRequest struct {
 	sec, ms, at string // the properties with the time; the first one that is set counts
 	out         string // TIMER_OUT_MS: the timer has already delivered the message
-	recall      bool   // the message recalls another one
+	recall      bool   // the message recalls another message
 }
 
 func (c *TimerRequest) parse(name, value string) {
@@ -238,6 +238,6 @@ func (c *TimerRequest) Divert(
 	return properties, out, store.PutOK
 }
 
-// TimerAt returns the request to deliver a message at a time, given in decimal milliseconds since
-// the epoch. recall marks a message that cancels another one.
+// TimerAt returns the request to deliver a message at a time, given in decimal milliseconds since the epoch. recall marks a
+// message that cancels another message.
 func TimerAt(ms string, recall bool) TimerRequest { return TimerRequest{at: ms, recall: recall} }

@@ -39,7 +39,7 @@ func New(d Deps) *Writer { return &Writer{d} }
 // Bridge returns the view of the store for the broker's own services.
 func (w *Writer) Bridge() EscapeBridge { return EscapeBridge{w.Store, w} }
 
-// Rejection returns the code and the remark for a status with which nothing was written.
+// Rejection returns the code and the remark for a status that means that the message was not written.
 func (w *Writer) Rejection(s store.Status) (protocol.ResponseCode, string) {
 	switch s {
 	case store.ServiceNotAvailable:
@@ -100,8 +100,8 @@ func StoredCode(s store.Status) (protocol.ResponseCode, bool) {
 	return 0, false
 }
 
-// AwaitDurable waits until a message is on disk and on the required replicas, or until that has
-// failed. It returns the status of the replicas.
+// AwaitDurable waits until a message is on disk and on the required replicas, or until the wait has failed. It returns the status
+// of the replicas.
 func (w *Writer) AwaitDurable(res *store.PutResult) store.Status {
 	done := make(StatusChan, 1)
 	w.WhenDurable(res, done)
@@ -167,10 +167,10 @@ const sweepInterval = 10 * time.Millisecond
 
 // FlowControl returns the remark with which to reject a request that stores a message, or "" to accept it.
 //
-// Java rejects some requests on arrival (SendMessageProcessor.rejectRequest). The others queue for a thread,
-// and BrokerFastFailure removes them from that queue: all of them while the page cache is busy, otherwise those
-// older than waitTimeMillsInSendQueue. This broker has no such queue, but requests that were read together wait
-// for each other if the store blocks. So it applies both checks just before it handles a request.
+// Java rejects some requests on arrival (SendMessageProcessor.rejectRequest). The other requests queue for a thread, and
+// BrokerFastFailure removes them from that queue: all of them while the page cache is busy, otherwise the requests that are older
+// than waitTimeMillsInSendQueue. This broker has no such queue, but requests that were read together wait for each other if the
+// store blocks. FlowControl therefore applies both checks just before a request is handled.
 func (w *Writer) FlowControl(r *remoting.Request) string {
 	cfg := w.Config.Get()
 	waited := time.Since(r.Arrived)

@@ -16,10 +16,10 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// actingMaster implements enableSlaveActingMaster, which applies without controllers. While a group has no
-// master, the slave with the lowest id runs the master's services, such as delayed delivery and transaction
-// checks. It still accepts no sends, and stores its own messages on other brokers (put.EscapeBridge). A
-// returning master first fetches the progress that this slave has made.
+// actingMaster implements enableSlaveActingMaster, which applies without controllers. While a group has no master, the slave with
+// the lowest id runs the master's services, such as delayed delivery and transaction checks. That slave still accepts no sends,
+// and stores its own messages on other brokers (put.EscapeBridge). A returning master first fetches the progress that this slave
+// has made.
 type actingMaster struct {
 	*node
 	slave  *slaveSync
@@ -49,7 +49,7 @@ func (a *actingMaster) watchGroup(stop <-chan struct{}) {
 	}
 }
 
-// refreshMemberGroup updates the role's member group from the name servers, and reports whether one responded.
+// refreshMemberGroup updates the role's member group from the name servers, and reports whether any name server responded.
 func (a *actingMaster) refreshMemberGroup(ctx context.Context) bool {
 	for g := range a.Registrar.MemberGroups(ctx) {
 		if len(g.BrokerAddrs) == 0 {
@@ -97,8 +97,9 @@ func (a *actingMaster) minBrokerIDChanged(r *remoting.Request) {
 // preOnlineTimeout is how long a starting master waits for the responses of its slaves.
 const preOnlineTimeout = 10 * time.Second
 
-// syncFromActingMaster fetches the acting master's progress before a returning master registers, so that it
-// does not deliver those messages again. A slave that cannot escape has delivered none, and would only pass on damage.
+// syncFromActingMaster fetches the acting master's progress before a returning master registers, so that the master does not
+// deliver the same messages again. If the slave cannot store messages on other brokers (Config.CanEscape), it has delivered
+// nothing. Only the clients' offsets are copied then, because copying the other offsets could only spread damaged values.
 func (a *actingMaster) syncFromActingMaster() {
 	if cfg := a.Config.Get(); !cfg.EnableSlaveActingMaster || cfg.SkipPreOnline {
 		return
@@ -116,8 +117,8 @@ func (a *actingMaster) syncFromActingMaster() {
 	}
 }
 
-// checkLogRange returns an error unless a slave's progress is valid for this master's log. A slave whose log begins
-// later has passed messages without seeing them. One whose log ends later may count deliveries that are lost here.
+// checkLogRange returns an error unless a slave's progress is valid for this master's log. A slave whose log begins later may
+// have advanced past messages that it never had. A slave whose log ends later may count deliveries that this master has lost.
 func (a *actingMaster) checkLogRange(ctx context.Context, addr string) error {
 	info, err := a.Client.Admin(addr).RuntimeInfo(ctx)
 	if err != nil {
@@ -144,8 +145,9 @@ func (a *actingMaster) registeredSlaves(ctx context.Context) (addrs []string) {
 	return addrs
 }
 
-// syncProgressFrom sends a slave this master's address, and copies those of its offsets that are newer than the
-// master's: those of clients and, if services is set, those of transaction checks, revival, delay levels and the timer.
+// syncProgressFrom sends a slave this master's address, and copies the slave's offsets if they are newer than the master's. It
+// always considers the clients' offsets. If services is set, it also considers the offsets of transaction checks, POP revival,
+// delay levels and the timer.
 func (a *actingMaster) syncProgressFrom(ctx context.Context, addr string, services bool) error {
 	_, err := a.Client.Call(ctx, addr, protocol.NewRequest(protocol.CodeExchangeBrokerHAInfo, a.haInfo(a.Store.MaxPhysical())))
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// controllerLink sends heartbeats to one controller, leader or not, over a dedicated connection. When that
+// controllerLink sends heartbeats to one controller, leader or not, over a dedicated connection. When the connection
 // closes, the controller considers the broker dead.
 type controllerLink struct {
 	r      *replicasManager
@@ -36,7 +36,8 @@ func (r *replicasManager) currentLinks() []*controllerLink {
 	return r.links
 }
 
-// findControllers finds the controllers, and begins to send heartbeats to new ones. It must not be called concurrently.
+// findControllers finds the controllers, and begins to send heartbeats to new controllers. It must not be called
+// concurrently.
 func (r *replicasManager) findControllers() {
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
@@ -52,8 +53,8 @@ func (r *replicasManager) findControllers() {
 	}
 }
 
-// setControllers starts heartbeats to the listed controllers. Those no longer listed keep getting them for as
-// long as they respond, because a closed connection would make them consider the broker dead.
+// setControllers starts heartbeats to the listed controllers. Controllers that are no longer listed keep getting
+// heartbeats for as long as they respond, because a closed connection would make them consider the broker dead.
 func (r *replicasManager) setControllers(listed []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -69,9 +70,9 @@ func (r *replicasManager) setControllers(listed []string) {
 	}
 }
 
-// expandAddress handles a controllerAddr with a single address that leads to one of several controllers, such
-// as that of a load balancer. Given a new connection to it, it lists all controllers, and reports whether this
-// link is no longer needed.
+// expandAddress handles a controllerAddr with a single address that leads to one of several controllers, such as a load
+// balancer's address. conn is a new connection to that address. expandAddress queries conn for all controllers, starts
+// links to them, and reports whether this link is no longer needed.
 func (l *controllerLink) expandAddress(ctx context.Context, conn *remoting.Conn) bool {
 	l.r.mu.Lock()
 	isOnlyAddress := slices.Equal(l.r.listed, []string{l.addr})
@@ -114,7 +115,7 @@ func (r *replicasManager) dropLink(l *controllerLink) bool {
 	return true
 }
 
-// run sends heartbeats until the broker stops, or the controller is gone for good.
+// run sends heartbeats until the broker stops, or until the controller neither responds nor is listed.
 func (l *controllerLink) run() {
 	ctx, cancel := task.Until(l.r.Stop)
 	defer cancel()
@@ -178,8 +179,8 @@ func (l *controllerLink) poll(ctx context.Context) error {
 	return nil
 }
 
-// heartbeat sends a heartbeat, and returns the time until which it keeps the broker alive for the controller.
-// While the broker has no id or is muted, it sends nothing and returns the zero time.
+// heartbeat sends a heartbeat, and returns the time until which the controller certainly considers the broker alive. While
+// the broker has no id or is muted, it sends nothing and returns the zero time.
 func (l *controllerLink) heartbeat(ctx context.Context, conn *remoting.Conn) (time.Time, error) {
 	r, id := l.r, l.r.Identity.ID()
 	if id == 0 || r.muted.Load() {

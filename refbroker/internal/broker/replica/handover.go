@@ -10,13 +10,13 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// Java's master shuts down by unregistering from the name servers first and from the controllers last, with
-// pauses between, which leaves its group without a master for seconds. This broker hands over first: it stops
-// accepting messages, waits for the replicas to catch up, and has the controllers elect one of them. The new
-// master syncs the tables once more (syncFromOldMaster). This also works with Java's controllers and replicas,
-// because the request is that of mqadmin electMaster.
+// Java's master shuts down by unregistering from the name servers first and from the controllers last, with pauses between,
+// which leaves its group without a master for seconds. This broker hands over first: it stops accepting messages, waits for
+// the replicas to catch up, and has the controllers elect one of them. The new master syncs the tables once more
+// (syncFromOldMaster). This also works with Java's controllers and replicas, because the broker sends the same request as
+// mqadmin electMaster.
 
-// handoverTimeout limits the whole handover. After it the broker stops in any case.
+// handoverTimeout limits the whole handover. After this time the broker stops in any case.
 const handoverTimeout = 2 * time.Second
 
 var errNoSuccessor = errors.New("no other replica is in sync")
@@ -44,8 +44,8 @@ func (r *replicasManager) handOver() {
 	r.Log.Info("handed over", "broker", r.Config.Get().BrokerName, "took", time.Since(began).Round(time.Microsecond))
 }
 
-// awaitInSyncReplica waits until a replica is in sync, if one is connected. In a rolling restart it may have come
-// back just now. It returns false if there is none.
+// awaitInSyncReplica waits until a replica is in sync, because in a rolling restart the replica may have reconnected only
+// just now. It returns false if no replica is connected, if the leading controller is unknown, or when ctx ends.
 func (r *replicasManager) awaitInSyncReplica(ctx context.Context) bool {
 	for {
 		if set, _ := r.ha.SyncStateSet(); len(set) > 1 {
@@ -61,8 +61,8 @@ func (r *replicasManager) awaitInSyncReplica(ctx context.Context) bool {
 // resignCheckInterval is how often a master checks that its store still works.
 const resignCheckInterval = time.Second
 
-// resign has a replica elected if the store has failed. The controllers still get this broker's heartbeats, and
-// would not replace it on their own.
+// resign asks the controllers to elect a replica if the store has failed. The controllers still get this broker's
+// heartbeats, and would not replace the broker on their own.
 func (r *replicasManager) resign() {
 	broken := r.Store.FatalError()
 	if broken == nil || !r.Role.IsMaster() || r.Role.InHandover() || task.Stopped(r.Stop) {
@@ -117,8 +117,8 @@ func (r *replicasManager) electSuccessor(ctx context.Context, complete []int64) 
 	return err
 }
 
-// awaitSuccessor waits until the new master has synced the tables and serves. Until then this broker must
-// respond to its requests.
+// awaitSuccessor waits until the new master has synced the tables and serves. Until then this broker must respond to the new
+// master's requests.
 func (r *replicasManager) awaitSuccessor(ctx context.Context, addr string) error {
 	for {
 		s, err := r.Client.Admin(addr).HAStatus(ctx)
@@ -131,8 +131,9 @@ func (r *replicasManager) awaitSuccessor(ctx context.Context, addr string) error
 	}
 }
 
-// Timeouts of a new master for the old one. If that is frozen or partitioned, the election has already taken
-// longer than the probe. If it responds, it is handing over, and gets more time.
+// Timeouts for a new master's requests to the old master. If the old master is frozen or partitioned, the election has
+// already taken longer than the probe does. If the old master responds to the probe, it is handing over, and gets more time
+// for the final sync.
 const (
 	oldMasterProbeTimeout = 200 * time.Millisecond
 	finalSyncTimeout      = time.Second

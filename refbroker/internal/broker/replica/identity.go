@@ -21,9 +21,9 @@ import (
 // broker (Java's BrokerMetadata). Its content is cluster#name#id. While the broker applies
 // for an id, there is a file brokerIdentity-temp with cluster#name#id#checkcode.
 //
-// The format has no checksum, and a damaged id could be that of another replica. So there is a
-// second file, brokerIdentity-copy, which Java does not have. It holds a CRC-32 in hex, a space and the same content.
-// The copy counts if its checksum matches, and either file is restored from the other.
+// The format has no checksum, and a damaged id could be another replica's id. So there is a second file, brokerIdentity-copy,
+// which Java does not have. It holds a CRC-32 in hex, a space and the same content. The copy takes precedence if its checksum
+// matches, and either file is restored from the other.
 type Identity struct {
 	fs            vfs.FS
 	path          string
@@ -31,7 +31,7 @@ type Identity struct {
 
 	id         atomic.Int64 // 0 until the controllers have assigned one
 	replicated bool         // the store had epochs when it was opened
-	trustedEnd int64        // while it is unverified, the log counts in elections only up to here
+	trustedEnd int64        // while the log is unverified, it counts in elections only up to here
 	unverified atomic.Bool  // the log may lack acknowledged messages; see logcheck.go
 }
 
@@ -140,8 +140,8 @@ func (i *Identity) write(path, text string) error {
 	return i.fs.SyncDir(filepath.Dir(path))
 }
 
-// LoadIdentity reads the broker's id from the files beside the store. It is called before the
-// store is opened, because recovery must not change a log that may belong to another broker, or be the only one left.
+// LoadIdentity reads the broker's id from the files beside the store. It is called before the store is opened, because recovery
+// must not change a log that may belong to another broker, or may be the last remaining copy.
 func LoadIdentity(fsys vfs.FS, log *slog.Logger, cfg *config.Config) (*Identity, error) {
 	i := newIdentity(fsys, cfg)
 	id, err := i.load(log)
@@ -160,7 +160,7 @@ func LoadIdentity(fsys vfs.FS, log *slog.Logger, cfg *config.Config) (*Identity,
 			"or move the whole store directory away to copy everything from the master", ErrTopology, i.path)
 	}
 	i.id.Store(id)
-	_, err = i.fs.Stat(filepath.Join(cfg.StorePathRootDir, "checkpoint")) // without it the store cannot tell whether its log is complete
+	_, err = i.fs.Stat(filepath.Join(cfg.StorePathRootDir, "checkpoint")) // without a checkpoint, the log may be incomplete
 	i.unverified.Store(id != 0 && err != nil)
 	return i, nil
 }
@@ -171,7 +171,7 @@ func (i *Identity) CheckStore(s *store.Store, cfg *config.Config) error {
 		i.unverified.Store(true)
 	}
 	if i.trustedEnd = store.NoLimit; i.id.Load() != 0 && acksNeedTwoCopies(cfg) && s.DamagedUntil() > s.ConfirmOffset() {
-		i.trustedEnd = max(s.ConfirmOffset()-1, 0) // so that it loses a tie
+		i.trustedEnd = max(s.ConfirmOffset()-1, 0) // minus 1, so that this replica loses a tie
 		i.unverified.Store(true)
 	}
 	if i.id.Load() == 0 || i.replicated || s.MaxPhysical() == s.MinPhysical() {

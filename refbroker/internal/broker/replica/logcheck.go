@@ -31,9 +31,10 @@ import (
 //
 // The longest log therefore always becomes electable once the replicas are back, in any order.
 //
-// A log with damage in its unconfirmed end counts only up to its confirm offset. Records that no other replica has may be lost from
-// there, while later records and the saved offsets depend on them: an op message would end a transaction whose commit is gone.
-// Another replica has every acknowledged message, so that one leads, and this one truncates its end as a slave.
+// A log with damage in its unconfirmed end counts only up to its confirm offset. Records that no other replica has may be lost
+// from there, while later records and the saved offsets depend on them: an op message would end a transaction whose commit is
+// gone. Another replica has every acknowledged message, so that replica becomes master, and the damaged replica truncates the end
+// of its log as a slave.
 
 // acksNeedTwoCopies reports whether each acknowledged message was on at least two members of the SyncStateSet.
 func acksNeedTwoCopies(cfg *config.Config) bool {
@@ -54,8 +55,9 @@ const logNotElectable = "this replica may have lost messages and cannot be elect
 // errUnverified means that the controllers name an unverified replica as master.
 var errUnverified = errors.New("this replica has not verified its log yet")
 
-// errEpochOpen keeps a master from continuing its epoch after a crash. An absent replica may have records of that epoch
-// which the master has lost, and could never tell them from those that replace them. Without heartbeats, the epoch ends.
+// errEpochOpen keeps a master from continuing its epoch after a crash. An absent replica may have records of that epoch which the
+// master has lost, and could never distinguish these records from the new records at the same offsets. The master sends no
+// heartbeats meanwhile, so the controllers end the epoch.
 var errEpochOpen = errors.New("a replica does not respond, so the controllers must first end this master's epoch")
 
 // logPosition orders logs: the epoch of the last record first, then the end offset. Of two logs, the
@@ -132,7 +134,7 @@ type logCheck struct {
 	*replicasManager
 	mark     flushMark
 	goal     *logPosition // the log of a serving master, when it was first seen
-	compared []int64      // once a handover has begun: the replicas whose logs decided on it
+	compared []int64      // once a handover has begun: the replicas whose logs were compared to decide on it
 }
 
 // verifyLog blocks until the replica is verified, or ctx ends. Meanwhile it follows a serving master.
@@ -170,7 +172,7 @@ func (r *replicasManager) startHeartbeats() {
 	}
 }
 
-// step returns nil if the replica is verified, and otherwise what it waits for.
+// step returns nil if the replica is verified, and otherwise an error that says what the replica is waiting for.
 func (c *logCheck) step(ctx context.Context) error {
 	own := positionOf(c.epochEntries())
 	if c.goal != nil && own.compare(*c.goal) >= 0 {
@@ -237,8 +239,8 @@ func (c *logCheck) catchUp(ctx context.Context, master *protocol.MasterInfo, mem
 	return errors.Join(fmt.Errorf("it is catching up with master %d", master.MasterBrokerID), err)
 }
 
-// admit adds a former member with the longest log to the SyncStateSet, so that it can be elected.
-// Only the master may change the set, so this replica first has itself elected, without serving.
+// admit adds a former member with the longest log to the SyncStateSet, so that it can be elected. Only the master may change the
+// set, so this replica first gets itself elected, but does not serve clients.
 func (c *logCheck) admit(ctx context.Context, master *protocol.MasterInfo, id int64) error {
 	c.startHeartbeats()
 	if master.MasterBrokerID != c.Identity.ID() {
@@ -256,8 +258,9 @@ type replicaLog struct {
 	logPosition
 }
 
-// otherLogs returns the logs of the other replicas that respond, members of the SyncStateSet first, and whether all
-// do. It fails if one that may have acknowledged messages does not, unless the controllers allow unclean elections.
+// otherLogs returns the logs of the other replicas that respond, members of the SyncStateSet first. complete reports whether all
+// replicas have responded. otherLogs fails if a replica that may hold acknowledged messages does not respond, unless the
+// controllers allow unclean elections.
 func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (logs []replicaLog, complete bool, _ error) {
 	all := slices.Concat(info.InSyncReplicas, info.NotInSyncReplicas)
 	all = slices.DeleteFunc(all, func(o protocol.ReplicaIdentity) bool { return o.BrokerID == c.Identity.ID() })
@@ -302,9 +305,9 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 		strings.Join(missing, ", "), cfg.BrokerClusterName, cfg.BrokerName)
 }
 
-// adoptFormerID gives a replica that has lost its store the id that it had, if that is the only member of the SyncStateSet. No
-// other could be elected otherwise. With minInSyncReplicas of 2 or more, a former member has every acknowledged message too, and
-// verifyLog hands the group over to it.
+// adoptFormerID gives a replica that has lost its store its former id back, if that id is the only member of the SyncStateSet.
+// Otherwise no replica could be elected. With minInSyncReplicas of 2 or more, a former member also has every acknowledged
+// message, and verifyLog hands the group over to that former member.
 func (r *replicasManager) adoptFormerID(ctx context.Context) (adopted bool, _ error) {
 	if !acksNeedTwoCopies(r.Config.Get()) || r.Store.MaxPhysical() > 0 {
 		return false, nil
@@ -324,9 +327,10 @@ func (r *replicasManager) adoptFormerID(ctx context.Context) (adopted bool, _ er
 	return true, nil
 }
 
-// checkFormerID keeps a replica that has lost its store empty while its former id is in the SyncStateSet. Only its
-// empty log tells otherLogs that this member is gone, and has not just swapped addresses with another replica. The
-// wait ends when the master removes the member, or with the next election.
+// checkFormerID returns an error if this broker has lost its store and its former id is still in the SyncStateSet. The error
+// keeps the broker from replicating, so its log stays empty. Only that empty log tells otherLogs that the former member is gone,
+// and has not just swapped addresses with another replica. The wait ends when the master removes the member, or with the next
+// election.
 func (r *replicasManager) checkFormerID(ctx context.Context) error {
 	info, err := r.replicasInfo(ctx)
 	if err != nil {
@@ -352,8 +356,8 @@ func (r *replicasManager) fetchEpochs(ctx context.Context, addr string) (*protoc
 	return &log, nil
 }
 
-// allowsUncleanElection reports whether the leading controller has enableElectUncleanMaster=true. It
-// returns false if that cannot be found out.
+// allowsUncleanElection reports whether the leading controller has enableElectUncleanMaster=true. It returns false if the query
+// fails.
 func (r *replicasManager) allowsUncleanElection(ctx context.Context) bool {
 	resp, err := r.callLeader(ctx, protocol.CodeGetControllerConfig, nil, nil, nil)
 	if err != nil {

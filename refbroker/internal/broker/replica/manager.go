@@ -16,15 +16,14 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// replicasManager is the broker's part of controller mode (Java: ReplicasManager). It obtains the broker's id,
-// sends heartbeats, and applies the role that the controllers decide. It polls for the role, and they also
-// notify it of changes.
+// replicasManager is the broker's part of controller mode (Java: ReplicasManager). It obtains the broker's id, sends heartbeats,
+// and applies the role that the controllers decide. It polls for the role, and the controllers also notify the broker of changes.
 type replicasManager struct {
 	*node
 	lease           *role.Lease
 	handoverTimeout time.Duration
 	wakeup          chan struct{}
-	resolved        map[string][]string // like located, only for findControllers
+	resolved        map[string][]string // DNS cache; like located, used only by findControllers
 	located         []string            // the last result of config.FindControllers
 
 	mu     sync.Mutex
@@ -40,11 +39,11 @@ type replicasManager struct {
 	muted      atomic.Bool   // no heartbeats are sent, so that the controllers do not elect this replica
 	setChanged chan struct{} // notified when the SyncStateSet may have changed
 
-	duplicateID atomic.Bool // another live broker seems to have this one's id
-	fatal       chan error  // receives an error when that is certain
+	duplicateID atomic.Bool // another live broker seems to have this broker's id
+	fatal       chan error  // receives an error once a duplicate id is certain
 }
 
-// errDuplicateID means that another broker, at another address, has this one's id.
+// errDuplicateID means that another broker, at another address, has this broker's id.
 var errDuplicateID = errors.New("another broker has this one's id")
 
 // start starts the heartbeats and requests a role. It keeps looking for controllers, because DNS or the config
@@ -148,8 +147,8 @@ func (r *replicasManager) expiryTime() time.Duration {
 
 var errNoController = errors.New("no controller in controllerAddr has responded as the leader; start them, and list all of them there")
 
-// callLeader sends a request to the leader of the controllers, and decodes the response's header into result
-// unless that is nil.
+// callLeader sends a request to the leader of the controllers, and decodes the response's header into result unless result is
+// nil.
 func (r *replicasManager) callLeader(
 	ctx context.Context, code protocol.RequestCode, header protocol.Header, body []byte, result protocol.HeaderDecoder,
 ) (*protocol.Command, error) {
@@ -174,7 +173,7 @@ func (r *replicasManager) leaderAddr() string {
 	return r.leader
 }
 
-// setLeader sets the leading controller. With addr "" it only says that old is no longer the leader.
+// setLeader sets the leading controller. If addr is "", setLeader forgets the leader, but only if the leader is still old.
 func (r *replicasManager) setLeader(addr, old string) {
 	r.mu.Lock()
 	changed := addr != r.leader && (addr != "" || r.leader == old)
@@ -238,8 +237,8 @@ func (r *replicasManager) register(ctx context.Context) error {
 	}, set)
 }
 
-// explainUnknownID adds advice to err for when the controllers do not know the broker's id, or elections that
-// its log has seen. Only an administrator can then decide which log is right.
+// explainUnknownID adds advice to err if the controllers do not know the broker's id, or do not know an epoch that the broker's
+// log contains. Only an administrator can then decide which log is right.
 func (r *replicasManager) explainUnknownID(err error) error {
 	cfg := r.Config.Get()
 	return fmt.Errorf("%w; %s says that this broker has the id %d, but the controllers do not know that: "+
@@ -250,7 +249,7 @@ func (r *replicasManager) explainUnknownID(err error) error {
 		err, r.Identity.path, r.Identity.ID(), cfg.ControllerAddr, cfg.EpochFile(cfg.StorePathRootDir))
 }
 
-// applyForID applies for an id. If the result of an earlier application is unknown, it repeats that one.
+// applyForID applies for an id. If the result of an earlier application is unknown, it repeats the earlier application.
 func (r *replicasManager) applyForID(ctx context.Context) error {
 	cfg := r.Config.Get()
 	id, code, err := r.Identity.pendingApplication()
@@ -289,8 +288,8 @@ func (r *replicasManager) applyForID(ctx context.Context) error {
 	return nil
 }
 
-// elect proposes the broker as master of a group that has none. It first sends heartbeats,
-// because the controllers must know that the broker is alive. It waits only for the leader's response: another one may be down.
+// elect proposes the broker as master of a group that has none. It first sends heartbeats, because the controllers must know that
+// the broker is alive. It waits only for the leader's response: another controller may be down.
 func (r *replicasManager) elect(ctx context.Context) error {
 	leader := r.leaderAddr()
 	for _, l := range r.currentLinks() {
@@ -305,7 +304,7 @@ func (r *replicasManager) elect(ctx context.Context) error {
 	return r.propose(ctx, r.Identity.ID(), false)
 }
 
-// propose requests an election, and proposes the replica with an id. With designate, no other may be elected.
+// propose requests an election, and proposes the replica with an id. With designate, no other replica may be elected.
 func (r *replicasManager) propose(ctx context.Context, id int64, designate bool) error {
 	cfg := r.Config.Get()
 	var out protocol.MasterInfo
@@ -324,9 +323,9 @@ func (r *replicasManager) propose(ctx context.Context, id int64, designate bool)
 	return r.applyRole(&out, set)
 }
 
-// followOrElect follows a serving master, or else proposes this broker. The registration names no master that
-// the controllers consider dead. After a restart, Java's controllers do so until the master's next heartbeat,
-// and would replace it by a broker that may lack messages.
+// followOrElect follows a serving master, or else proposes this broker. The check is needed because the response to a
+// registration omits a master that the controllers consider dead. After a restart, Java's controllers consider the master dead
+// until its next heartbeat, and would replace it with a broker that may lack messages.
 func (r *replicasManager) followOrElect(ctx context.Context) error {
 	m, set, err := r.fetchMaster(ctx)
 	if err == nil && m.MasterBrokerID != 0 && m.MasterBrokerID != r.Identity.ID() && r.isServingMaster(ctx, m.MasterAddress) {
@@ -353,7 +352,7 @@ func (r *replicasManager) poll(ctx context.Context) error {
 	return r.applyRole(m, set)
 }
 
-// fetchMaster queries the controllers for the master. Its id is 0 if there is none.
+// fetchMaster queries the controllers for the master. MasterBrokerID is 0 if the group has no master.
 func (r *replicasManager) fetchMaster(ctx context.Context) (*protocol.MasterInfo, *protocol.SyncStateSet, error) {
 	var out protocol.GetReplicaInfoResponseHeader
 	resp, err := r.callLeader(ctx, protocol.CodeControllerGetReplicaInfo,
@@ -371,12 +370,12 @@ func (r *replicasManager) fetchMaster(ctx context.Context) (*protocol.MasterInfo
 // decodeSyncStateSet reads the SyncStateSet in a body. In the response to an election it has no epoch.
 func decodeSyncStateSet(body []byte) *protocol.SyncStateSet {
 	var set protocol.SyncStateSet
-	_ = protocol.UnmarshalRequest(body, &set) // after an error the set is empty, and the next one is used
+	_ = protocol.UnmarshalRequest(body, &set) // after an error the set is empty, and a later response supplies it
 	return &set
 }
 
-// applyRole gives the broker the role that an election has decided, unless it knows a newer one.
-// It also stores the SyncStateSet.
+// applyRole gives the broker the role that an election has decided, unless the broker knows of a newer election. It also stores
+// the SyncStateSet.
 func (r *replicasManager) applyRole(m *protocol.MasterInfo, set *protocol.SyncStateSet) error {
 	r.roleMu.Lock()
 	defer r.roleMu.Unlock()
@@ -414,8 +413,8 @@ func (r *replicasManager) applyRole(m *protocol.MasterInfo, set *protocol.SyncSt
 	return nil
 }
 
-// removeOtherMembers shrinks the SyncStateSet of a restarted master to itself, as an election does, and updates m and
-// set. A promotion confirms the whole log, so a member that lacks its end must no longer be electable.
+// removeOtherMembers shrinks the SyncStateSet of a restarted master to itself, as an election does, and updates m and set. A
+// promotion confirms the whole log, so a member that lacks the end of the log must no longer be electable.
 func (r *replicasManager) removeOtherMembers(m *protocol.MasterInfo, set *protocol.SyncStateSet) error {
 	if len(set.SyncStateSet) <= 1 || !r.Config.Get().AllAckInSyncStateSet || r.Role.IsMaster() {
 		return nil
@@ -431,8 +430,8 @@ func (r *replicasManager) removeOtherMembers(m *protocol.MasterInfo, set *protoc
 	return nil
 }
 
-// changeSyncStateSet has the controllers change the SyncStateSet. The error wraps ha.ErrRejected if the set is
-// certainly unchanged.
+// changeSyncStateSet asks the controllers to change the SyncStateSet. The error wraps ha.ErrRejected if the set is certainly
+// unchanged.
 func (r *replicasManager) changeSyncStateSet(want []int64) error {
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
@@ -440,8 +439,9 @@ func (r *replicasManager) changeSyncStateSet(want []int64) error {
 	epoch, err := r.alterSyncStateSet(ctx, r.lastEpoch(), &protocol.SyncStateSet{SyncStateSet: want, SyncStateSetEpoch: epoch})
 	if err != nil {
 		task.Notify(r.wakeup) // there is a newer set or another master
-		// With other codes the set may have changed. It has if the controllers already have the wanted set and
-		// this broker does not: an earlier request succeeded, and its response was lost.
+		// Only the following codes prove that the set is unchanged. RespControllerAlterSyncStateSetFailed is also the response if
+		// the controllers already have the wanted set. If this broker knows a different set, an earlier request has then
+		// succeeded, and its response was lost.
 		if protocol.IsResponseError(err, protocol.RespControllerInvalidReplicas, protocol.RespControllerBrokerNotAlive) ||
 			protocol.IsResponseError(err, protocol.RespControllerAlterSyncStateSetFailed) && slices.Equal(want, known) {
 			err = fmt.Errorf("%w: %w", ha.ErrRejected, err)
@@ -454,7 +454,7 @@ func (r *replicasManager) changeSyncStateSet(want []int64) error {
 	return nil
 }
 
-// alterSyncStateSet sends ALTER_SYNC_STATE_SET, and returns the epoch of the new set. want has the epoch of the old one.
+// alterSyncStateSet sends ALTER_SYNC_STATE_SET, and returns the epoch of the new set. want has the epoch of the old set.
 func (r *replicasManager) alterSyncStateSet(ctx context.Context, masterEpoch int32, want *protocol.SyncStateSet) (int32, error) {
 	var out protocol.AlterSyncStateSetResponseHeader
 	_, err := r.callLeader(ctx, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequestHeader{
@@ -477,7 +477,7 @@ func (r *replicasManager) epochEntries() *protocol.EpochEntryCache {
 	}
 }
 
-// lastEpoch returns the epoch of the last record in the log, which controllers compare in elections.
+// lastEpoch returns the newest epoch of the log, or 0 if the log has none. Controllers compare this epoch in elections.
 func (r *replicasManager) lastEpoch() int32 {
 	all := r.ha.Epochs()
 	if len(all) == 0 {

@@ -18,26 +18,26 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// The store finds damage and repairs it; this file tells it which replicas there are, and reads their logs. The store gives up
-// a damaged record only when no replica is absent. Controllers know all replicas. A configured master knows only those that are
-// registered, so it waits absentSlaveTimeout for the others that its settings suggest.
+// The store finds damage and repairs it; this file tells the store which replicas there are, and reads their logs. The store
+// abandons a damaged record only after every replica has responded. Controllers know all replicas. A configured master knows only
+// the registered replicas, so it waits absentSlaveTimeout for further replicas that its settings imply.
 
 const (
 	absentSlaveTimeout = time.Minute
 	repairRetryDelay   = 200 * time.Millisecond
-	// memberGroupTimeout limits the query for slaves, which each start after a crash makes.
+	// memberGroupTimeout limits the query for slaves. It is short because every start after a crash makes this query.
 	memberGroupTimeout = 500 * time.Millisecond
 )
 
 // repairer repairs the store for the broker's lifetime.
 type repairer struct {
 	*Service
-	damagedSince time.Time   // of the damage that is still there
+	damagedSince time.Time   // when the damage that is still unrepaired was found
 	waiting      atomic.Bool // the promotion of a configured master is delayed, so Start may have returned
 }
 
-// run repairs damage until the broker stops. If promoted is not nil, it also makes a configured master the master as soon as its
-// log allows that, and sends the result there.
+// run repairs damage until the broker stops. If promoted is not nil, run also promotes a configured master as soon as the log
+// allows, and sends the result to promoted.
 func (r *repairer) run(promoted chan<- error) {
 	ctx, cancel := task.Until(r.Stop)
 	defer cancel()
@@ -75,8 +75,8 @@ func (r *repairer) run(promoted chan<- error) {
 	}
 }
 
-// promote makes a configured master the master. After a crash it first copies the records that only its slaves still have,
-// because they could not follow a log that replaces those.
+// promote gives a configured master the master's role. After a crash it first copies the records that only the slaves still have.
+// Otherwise new records would take the same offsets, and the slaves could not follow the log.
 func (r *repairer) promote(ctx context.Context) error {
 	if !r.Store.StoppedCleanly() {
 		slaves, err := r.findReplicas(ctx)
@@ -138,7 +138,7 @@ func (r *repairer) replicaAt(addr string) store.Replica {
 		if r.manager == nil {
 			return r.fetchRecords(ctx, addr, from, to)
 		}
-		// The replica may truncate its log at any time, so its epochs count both before and after the records are read.
+		// The replica may truncate its log at any time, so its epochs are checked both before and after the records are read.
 		same, err := r.commonPrefix(ctx, addr)
 		if err != nil || from >= same {
 			return store.Records{}, err
@@ -153,7 +153,8 @@ func (r *repairer) replicaAt(addr string) store.Replica {
 	}
 }
 
-// commonPrefix returns the physical offset up to which the log of the broker at an address is this one's, by their epochs.
+// commonPrefix returns the physical offset up to which the log of the broker at addr equals the local log, according to the
+// epochs of both logs.
 func (r *repairer) commonPrefix(ctx context.Context, addr string) (int64, error) {
 	log, err := r.manager.fetchEpochs(ctx, addr)
 	if err != nil {
@@ -166,7 +167,8 @@ func (r *repairer) commonPrefix(ctx context.Context, addr string) (int64, error)
 	return r.ha.CommonPrefix(epochs), nil
 }
 
-// fetchRecords sends FETCH_COMMIT_LOG. From a Java broker, which does not know that request, it gets the one record at from.
+// fetchRecords sends FETCH_COMMIT_LOG. A Java broker does not know that request, so fetchRecords falls back to VIEW_MESSAGE_BY_ID
+// and gets only the record at from.
 func (r *repairer) fetchRecords(ctx context.Context, addr string, from, to int64) (store.Records, error) {
 	h := protocol.FetchCommitLogHeader{Offset: from, Last: to}
 	resp, err := r.Client.Call(ctx, addr, protocol.NewRequest(protocol.CodeFetchCommitLog, &h))

@@ -12,10 +12,10 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// A slave deletes the topics that its master's table lacks, with their queues, as Java's does. So a table that may be
-// incomplete must never be copied: while it is lost (meta.Topics.IsLost), the broker refuses to list its topics, which
-// stops Java's slaves too. A slave gets a complete table from its master. A master gets one from the other replicas,
-// during its promotion or, if they are down then, when one of them is back.
+// A slave deletes the topics that its master's table lacks, with their queues, as a Java slave does. So a table that may be
+// incomplete must never be copied: while the table is lost (meta.Topics.IsLost), the broker refuses to list its topics, which
+// stops Java's slaves too. A slave gets a complete table from its master. A master gets a complete table from the other
+// replicas, during its promotion or, if they are down then, when one of them is back.
 
 // restoreInterval is how often a master that serves with a lost table queries the other replicas.
 const restoreInterval = time.Second
@@ -39,13 +39,14 @@ func (s *Service) RestoreTables() {
 func (s *Service) retryRestore() {
 	for s.Topics.IsLost() && task.Sleep(s.Stop, restoreInterval) {
 		if s.Role.IsMaster() && s.Topics.IsLost() {
-			_ = s.restoreFromReplicas() // RestoreTables has logged what it waits for
+			_ = s.restoreFromReplicas() // RestoreTables has already logged the reason
 		}
 	}
 }
 
-// restoreFromReplicas merges the tables of the replicas that respond. The result counts as complete if one of them had
-// a table, or if none can have one. Only controllers know the replicas that are down, so a configured master does not wait.
+// restoreFromReplicas merges the tables of the replicas that respond. The result counts as complete if one of these replicas
+// had a table, or if no replica can have a table. Only controllers know the replicas that are down, so a configured master
+// does not wait.
 func (s *Service) restoreFromReplicas() error {
 	ctx, cancel := task.Until(s.Stop)
 	defer cancel()
@@ -65,7 +66,7 @@ func (s *Service) restoreFromReplicas() error {
 	return nil
 }
 
-// otherReplicas returns the addresses of the brokers that may have this one's tables. Members of the SyncStateSet come
+// otherReplicas returns the addresses of the brokers that may have this broker's tables. Members of the SyncStateSet come
 // last, because their tables are the newest.
 func (s *Service) otherReplicas(ctx context.Context) (addrs []string, _ error) {
 	if s.manager == nil {
@@ -89,8 +90,8 @@ func (s *Service) otherReplicas(ctx context.Context) (addrs []string, _ error) {
 // errNoTable means that a replica is new, or has lost its topic table too.
 var errNoTable = errors.New("it has no topic table")
 
-// restoreFrom merges a replica's tables into this broker's. The replica's entries win before this broker serves clients,
-// and from then on its own.
+// restoreFrom merges a replica's tables into this broker's. Before this broker serves clients, the replica's entries take
+// precedence. Afterwards, this broker's own entries do.
 func (s *Service) restoreFrom(ctx context.Context, addr string) error {
 	isPrefix := true // offsets are valid only for the log that they were made with
 	if s.manager != nil {

@@ -36,7 +36,7 @@ type Transitions interface {
 	BecomeSlave(epoch int32, id int64, master string) error
 	// StartMasterServices starts delayed delivery, transaction checks and revival for a tenure.
 	StartMasterServices(*role.Tenure) error
-	// StopMasterServices stops them, and writes their pending records.
+	// StopMasterServices stops these services, and writes their pending records.
 	StopMasterServices()
 }
 
@@ -110,8 +110,9 @@ func (s *Service) Handlers() map[protocol.RequestCode]remoting.Handler {
 	}
 }
 
-// Start gives the broker its configured role, or starts to request one from the controllers. A configured master with a damaged
-// log may have to wait for its slaves, or for room on the disk. Start then returns after timeout, and the broker takes its role later.
+// Start gives the broker its configured role, or starts to request a role from the controllers. A configured master with a
+// damaged log may have to wait for its slaves, or for room on the disk. Start then returns after timeout, and the broker takes
+// its role later.
 func (s *Service) Start(timeout time.Duration) error {
 	r := &repairer{Service: s}
 	cfg := s.Config.Get()
@@ -139,8 +140,8 @@ func (s *Service) Start(timeout time.Duration) error {
 	return nil
 }
 
-// AwaitRole waits about limit for a first role from the controllers. The error matches ErrTopology if
-// another live broker has this one's id.
+// AwaitRole waits about limit for a first role from the controllers. The error matches ErrTopology if another live broker has
+// this broker's id.
 func (s *Service) AwaitRole(limit time.Duration) error {
 	if s.manager == nil {
 		return nil
@@ -170,7 +171,7 @@ func (s *Service) FollowMaster(stop <-chan struct{}) {
 // PreparePromotion fetches the metadata that a slave may lack before it becomes master.
 func (s *Service) PreparePromotion() { s.slave.syncFromOldMaster() }
 
-// HandOver has another replica elected before a master under controllers shuts down.
+// HandOver asks the controllers to elect another replica before a master under controllers shuts down.
 func (s *Service) HandOver() {
 	if s.manager != nil && s.ha != nil {
 		s.manager.handOver()
@@ -195,7 +196,7 @@ func (s *Service) timerCheckPoint(r *remoting.Request) {
 		return
 	}
 	c := s.Timer.Checkpoint()
-	if !s.Role.IsMaster() { // from a returning master: the messages delivered in its place are on other brokers
+	if !s.Role.IsMaster() { // a returning master asks; the messages delivered in its place are on other brokers
 		c = s.Timer.Progress()
 	}
 	r.Reply(&protocol.Command{Body: c.Append(nil)})
@@ -217,9 +218,9 @@ var ErrClosing = errors.New("the broker is shutting down")
 // Nothing was changed, and the message says what to do.
 var ErrTopology = errors.New("the broker cannot join its group")
 
-// CheckTopology checks, before clients can connect, that the config fits the other brokers of the same name,
-// ignoring those that do not respond within timeout. In controller mode the controllers check that. A returning
-// master then syncs from the acting master.
+// CheckTopology checks, before clients can connect, that the config fits the other brokers of the same name, ignoring brokers
+// that do not respond within timeout. In controller mode the controllers do this check. A returning master then syncs from the
+// acting master.
 func (s *Service) CheckTopology(timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -283,7 +284,7 @@ func (s *Service) onTruncated(end int64) {
 // haStatus handles GET_BROKER_HA_STATUS.
 func (s *Service) haStatus(r *remoting.Request) {
 	status := s.ha.Status()
-	if status.Master { // offsets count the records in the transient store pool, so awaitLog must wait for those too
+	if status.Master { // offsets cover records in the transient store pool, so awaitLog must wait for these records too
 		status.End = s.Store.MaxAppended()
 	}
 	status.Client.MasterFlushed = max(status.Client.MasterFlushed, s.Role.Master().FlushOffset())
@@ -320,8 +321,8 @@ func (s *Service) roleChanged(r *remoting.Request) {
 		r.Error(protocol.RespSystemError, "enableControllerMode is false: this broker's role does not change")
 		return
 	}
-	// The request is unsigned, so with access control anyone may have sent it. And a replica that has just
-	// started may have to verify its log first. In these cases, query the controllers.
+	// Do not trust the notification in two cases, but query the controllers instead. With access control, anyone may have sent
+	// the request, because it is unsigned. And a replica that has just started may have to verify its log first.
 	if s.ACL.Enabled() || !s.manager.hasRole() || s.manager.Identity.unverified.Load() {
 		task.Notify(s.manager.wakeup)
 		r.Reply(r.Response())

@@ -98,9 +98,9 @@ func (s *slaveSync) connect(ctx context.Context) error {
 	return nil
 }
 
-// verifyHAAddress checks that haMasterAddress does not belong to another group's master, which an empty slave
-// could not tell from its log. The address is right if the group's own master confirms it. Otherwise the broker
-// there is queried for its names, on the port where a master usually listens.
+// verifyHAAddress checks that haMasterAddress does not belong to another group's master. An empty slave could not detect that
+// error from its log. The address is right if the group's own master confirms it. Otherwise verifyHAAddress queries the broker at
+// that host for its broker and cluster names, on the port where a master usually listens.
 func (s *slaveSync) verifyHAAddress(ctx context.Context, leader, haAddr string) error {
 	guess := brokerAddrOf(haAddr)
 	if guess == "" || guess == leader {
@@ -116,7 +116,7 @@ func (s *slaveSync) verifyHAAddress(ctx context.Context, leader, haAddr string) 
 	return s.checkSameGroup(guess, resp.Body)
 }
 
-// brokerAddrOf guesses the address for requests from the HA address. By default its port is one lower.
+// brokerAddrOf guesses the address for requests from the HA address. By default, the main port is one below the HA port.
 func brokerAddrOf(haAddr string) string {
 	host, port, err := net.SplitHostPort(haAddr)
 	n, notNumber := strconv.Atoi(port)
@@ -175,9 +175,9 @@ func (s *slaveSync) fetchHAAddress(ctx context.Context, addr string) (string, er
 	return h.MasterHAAddress, nil
 }
 
-// checkMasterCluster returns an error if the master with this broker's name belongs to another cluster, because
-// the name servers would replace one of its slaves by this broker. A master that does not respond, or that has
-// another name, is left to connect.
+// checkMasterCluster returns an error if the master with this broker's name belongs to another cluster, because the name servers
+// would replace one of that master's slaves with this broker. A master that does not respond, or that has another name, is
+// handled later, by the method connect.
 func (s *slaveSync) checkMasterCluster(ctx context.Context) error {
 	addr := s.Registrar.RegisteredMaster(ctx)
 	if addr == "" {
@@ -226,8 +226,8 @@ func (s *slaveSync) findOtherMaster(ctx context.Context, nameServer string) stri
 
 var errNoMaster = errors.New("the master is not known yet")
 
-// FetchCompacted pulls messages of a compacted topic from the master. A new slave needs them because they
-// predate the log that it replicates. next is store.NoLimit when there are no more.
+// FetchCompacted pulls messages of a compacted topic from the master. A new slave needs these messages because they predate the
+// log that it replicates. next is store.NoLimit when there are no more.
 func (s *Service) FetchCompacted(topic string, queue int32, offset int64) (records []byte, next int64, err error) {
 	if s.Role.IsMaster() {
 		return nil, store.NoLimit, nil
@@ -252,8 +252,8 @@ func (s *Service) FetchCompacted(topic string, queue int32, offset int64) (recor
 	return nil, 0, resp.Err()
 }
 
-// decodeCompacted returns the records in a pull response. Finding nothing is not the end, because the master
-// may have later messages or a read error; only the queue's max offset is.
+// decodeCompacted returns the records in a pull response. An empty response does not mean the end of the queue, because the
+// master may have later messages or a read error. The end is reached only at the queue's max offset.
 func decodeCompacted(resp *protocol.Command, offset int64) (records []byte, next int64, err error) {
 	var h protocol.PullMessageResponseHeader
 	if err := h.Decode(resp.Fields); err != nil {

@@ -28,11 +28,11 @@ type configTables struct {
 	topics    *protocol.TopicConfigTable
 	groups    *protocol.SubscriptionGroupTable
 	modes     *protocol.MessageRequestModeTable
-	hasTopics bool // the other broker has responded about them
+	hasTopics bool // the other broker has responded to the request for topics
 
 	// The local topics are listed before the requests, because dispatch may add topics that are newer than the response.
-	stored []string        // those with queues
-	known  map[string]bool // those with configs
+	stored []string        // local topics that have queues
+	known  map[string]bool // local topics that have configs
 }
 
 // fetchConfigs fills t with another broker's topics, groups and request modes.
@@ -61,7 +61,7 @@ func (s *slaveSync) fetchConfigs(ctx context.Context, addr string, t *configTabl
 // applyConfigs replaces the local tables. It deletes the topics in t.known, and the queues of the topics in t.stored,
 // that the other broker lacks.
 func (s *slaveSync) applyConfigs(t *configTables) {
-	if !t.hasTopics { // it may have lost all of its tables
+	if !t.hasTopics { // the other broker may have lost all of its tables
 		return
 	}
 	if t.topics != nil {
@@ -76,7 +76,8 @@ func (s *slaveSync) applyConfigs(t *configTables) {
 	}
 }
 
-// progressTables returns the tables with offsets. A slave must have the messages before them.
+// progressTables returns the tables with offsets. A slave may apply these offsets only after it has the messages that precede
+// them.
 func (s *slaveSync) progressTables() []progressTable {
 	all := []progressTable{
 		{"consumer offsets", protocol.CodeGetAllConsumerOffset, applyJSON(s.Offsets.SyncFromMaster), withJSON(s.rewindOffsets)},
@@ -113,10 +114,9 @@ func withCheckpoint(apply func(timer.Checkpoint) error) func([]byte) error {
 	}
 }
 
-// syncLoop copies the master's tables periodically, until stop is closed. It does so only while the log is
-// being replicated: a master that has lost its store has empty tables, which would delete the queues and
-// offsets of messages that only this slave still has. It also pauses while acting as master, because the
-// current offsets are then here.
+// syncLoop copies the master's tables periodically, until stop is closed. It does so only while the log is being replicated: a
+// master that has lost its store has empty tables, which would delete the queues and offsets of messages that only this slave
+// still has. It also pauses while acting as master, because the current offsets are then on this slave.
 func (s *slaveSync) syncLoop(stop <-chan struct{}) {
 	ctx, cancel := task.Until(stop)
 	defer cancel()
@@ -141,8 +141,8 @@ func (s *slaveSync) syncLoop(stop <-chan struct{}) {
 	}
 }
 
-// syncFrom copies each table once. It applies offsets only after the log has caught up with them. If a failover
-// lost those messages, consumers would otherwise skip the new messages in their place.
+// syncFrom copies each table once. It applies offsets only after the log has caught up with them. Otherwise a failover could lose
+// messages that the offsets have already passed, and consumers would skip the new messages at the same offsets.
 func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
 	var errs []error
 	progress := s.progressTables()
@@ -158,7 +158,7 @@ func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
 	configs := configTables{stored: s.Store.Topics(), known: s.Topics.Names()}
 	errs = append(errs, s.fetchConfigs(ctx, addr, &configs))
 	end, isMaster, err := s.fetchLogEnd(ctx, addr)
-	if !isMaster { // it may have restarted with an older table
+	if !isMaster { // the other broker may have restarted with an older table
 		configs.stored, configs.known = nil, nil
 	}
 	if err == nil {
@@ -168,7 +168,7 @@ func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
 	if err != nil || s.Role.ActingMaster() {
 		return errors.Join(append(errs, err)...)
 	}
-	s.Offsets.RequireLogFlush() // nor may a power cut leave them without their part of the log
+	s.Offsets.RequireLogFlush() // after a power loss, saved offsets must not be ahead of the log
 	for i, c := range progress {
 		if bodies[i] != nil {
 			errs = append(errs, wrapError(c.name, c.apply(bodies[i])))
@@ -177,9 +177,9 @@ func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
 	return errors.Join(errs...)
 }
 
-// rewindProgress lowers the offsets that are ahead of the master's, and saves them. It precedes a truncation, which
-// removes POP checkpoints, retries and deliveries that these offsets count as done. The next sync would correct them
-// too, but this broker may be elected before that sync, or crash before it has saved the result.
+// rewindProgress lowers the offsets that are ahead of the master's, and saves them. It runs before a truncation, because the
+// truncation removes POP checkpoints, retries and deliveries that these offsets count as done. The next sync would correct the
+// offsets too, but this broker may be elected before that sync, or crash before it has saved the result.
 func (s *slaveSync) rewindProgress(ctx context.Context) error {
 	addr := s.Role.Master().VerifiedAddr()
 	if addr == "" {
@@ -238,9 +238,9 @@ func wrapError(what string, err error) error {
 // logCatchUpTimeout is how long a lagging slave waits for the log before it starts over.
 const logCatchUpTimeout = 5 * time.Second
 
-// fetchLogEnd returns the end of the log of a broker whose tables were just fetched. It fails if that log is shorter
-// than this one: after a power cut of the master the replication connection seems alive for a while, and meanwhile a
-// broker that has lost its store may respond at that address.
+// fetchLogEnd returns the end of the log of a broker whose tables were just fetched. It fails if that log is shorter than the
+// local log. After a power loss of the master, the replication connection seems alive for a while, and meanwhile a broker that
+// has lost its store may respond at that address.
 func (s *slaveSync) fetchLogEnd(ctx context.Context, addr string) (end int64, isMaster bool, err error) {
 	own := s.Store.MaxPhysical()
 	status, err := s.Client.Admin(addr).HAStatus(ctx)
@@ -295,8 +295,8 @@ func (s *slaveSync) rebuildQueues(retyped []string) {
 	}
 }
 
-// deleteOrphanQueues deletes the queues of topics that the master does not have. A slave recreates them when it
-// dispatches old messages of a deleted topic, after a crash or a pause.
+// deleteOrphanQueues deletes the queues of topics that the master does not have. A slave recreates such queues when it dispatches
+// old messages of a deleted topic, after a crash or a pause.
 func (s *slaveSync) deleteOrphanQueues(stored []string) {
 	for _, name := range stored {
 		if !s.Topics.IsOrphan(name) {
@@ -308,7 +308,7 @@ func (s *slaveSync) deleteOrphanQueues(stored []string) {
 	}
 }
 
-// advanceTimer moves a new master's timer forward to a slave's checkpoint, if that is ahead.
+// advanceTimer moves a new master's timer forward to a slave's checkpoint, if the checkpoint is ahead.
 func (s *slaveSync) advanceTimer(body []byte) error {
 	c, err := timer.ParseCheckpoint(body)
 	if err != nil || c.LastReadTimeMs <= s.Timer.Progress().LastReadTimeMs {
@@ -376,7 +376,7 @@ func (t *pagedTable[T]) fetchPages(ctx context.Context, c peers.Client, addr str
 	}
 }
 
-// request returns the request for the page after the first have entries, whose version was begun.
+// request returns the request for the page after the first have entries. begun is the table's version in the first page.
 func (t *pagedTable[T]) request(have int, begun meta.Versions) *protocol.Command {
 	h := protocol.GetAllTopicConfigRequestHeader{Seq: protocol.Some(int32(have)), MaxNum: protocol.Some[int32](meta.PageSize)}
 	if have > 0 {
@@ -392,13 +392,13 @@ func (t *pagedTable[T]) request(have int, begun meta.Versions) *protocol.Command
 func (t *pagedTable[T]) total(resp *protocol.Command) int {
 	var topics protocol.GetAllTopicConfigResponseHeader
 	var groups protocol.GetAllSubscriptionGroupResponseHeader
-	_, _ = topics.Decode(resp.Fields), groups.Decode(resp.Fields) // at most one of them is there
+	_, _ = topics.Decode(resp.Fields), groups.Decode(resp.Fields) // a response has at most one of these headers
 	return int(max(topics.TotalNum, groups.TotalNum))
 }
 
-// A slave gets the first messages of a new topic before its next sync. If the master died in between, clients
-// would not find the topic. So the slave fetches the config of each unknown topic at once. If that fails, it
-// recreates the topic when it becomes master.
+// A slave gets the first messages of a new topic before its next sync. If the master died in between, clients would not find the
+// topic. So the slave fetches the config of each unknown topic at once. If that fails, the slave recreates the topic when it
+// becomes master.
 
 // topicFetchTimeout limits fetchTopicConfig.
 const topicFetchTimeout = 5 * time.Second
@@ -415,7 +415,7 @@ func (s *Service) IsBatchTopic(topic string) bool {
 // fetchTopicConfig requests an unknown topic's config from the master, retrying for topicFetchTimeout. It
 // blocks dispatch, because the queue type must be known before the first entry is written.
 func (s *slaveSync) fetchTopicConfig(topic string) {
-	if s.Role.Master().VerifiedAddr() == "" { // while the broker starts, unknown topics are deleted ones
+	if s.Role.Master().VerifiedAddr() == "" { // while the broker starts, an unknown topic is a deleted topic
 		return
 	}
 	ctx, cancel := task.Until(s.Role.Tenure().Done())
@@ -438,9 +438,9 @@ func (s *slaveSync) fetchTopicConfig(topic string) {
 	s.Topics.MarkUnresolved(topic)
 }
 
-// recreateMissingTopics creates the unresolved topics that have messages. They get as many queues as have
-// messages, but at least the default number. Retry topics count as unresolved whenever their config is missing,
-// because a crash may have prevented its save, and nobody else would notice that their messages are stuck.
+// recreateMissingTopics creates the unresolved topics that have messages. Each topic gets enough queues to cover all its
+// messages, and a normal topic at least defaultTopicQueueNums. Retry topics count as unresolved whenever their config is missing,
+// because a crash may have kept the config from being saved, and nobody else would notice that their messages are stuck.
 func (s *slaveSync) recreateMissingTopics() {
 	var configs []protocol.TopicConfig
 	retryTopics := slices.DeleteFunc(s.orphanTopics(), func(name string) bool { return !meta.IsRetryTopic(name) })

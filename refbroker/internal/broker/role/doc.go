@@ -2,8 +2,8 @@
 // a message first.
 //
 // State is read for every send, pull and pop, so it is a concrete type whose queries take no lock of their
-// own. Only the root package, which serializes changes of role, and package replica write it.
+// own. Only the root package, which serializes changes of role, and package replica modify State.
 //
-// In controller mode it upholds one invariant: a master acknowledges no message that a successor may lack.
-// Lease explains how. Java's broker has no such fencing.
+// In controller mode the package upholds one invariant: a master acknowledges no message that a successor may
+// lack. Lease explains how. Java's broker has no such fencing.
 package role

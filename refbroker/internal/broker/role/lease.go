@@ -11,17 +11,16 @@ import (
 
 // Lease is the time during which the controllers cannot have elected another master.
 //
-// A controller considers a broker dead after controllerHeartBeatTimeoutMills without a heartbeat. So once the
-// leader has responded to a heartbeat, it elects nobody else within that time. It may no longer be the leader,
-// though, so a majority of the controllers must have responded too: no new leader can exist without them. The
-// lease is a tenth shorter than the timeout, to allow for clock drift and for the time between checking the
-// lease and responding to a producer.
+// A controller considers a broker dead after controllerHeartBeatTimeoutMills without a heartbeat. So once the leader has
+// responded to a heartbeat, the leader elects nobody else within that time. That controller may no longer be the leader, though,
+// so a majority of the controllers must have responded too: no new leader can exist without them. The lease is a tenth shorter
+// than the timeout, to allow for clock drift and for the time between checking the lease and responding to a producer.
 //
 // A frozen or partitioned master's lease expires, and it stops acknowledging. When the controllers respond
 // again, the lease stays in doubt until they have confirmed who is master.
 //
-// A controller also considers a broker dead as soon as their connection closes. Usually it is the controller
-// that has stopped, so the master continues, but acknowledges only messages that every possible successor has.
+// A controller also considers a broker dead as soon as their connection closes. Usually the cause is that the controller has
+// stopped, so the master continues, but acknowledges only messages that every possible successor has.
 type Lease struct {
 	disabled bool
 
@@ -61,8 +60,8 @@ func (l *Lease) SetControllerCount(controllers int, byDNS bool) {
 // Valid reports whether the broker may acknowledge, if it is master.
 func (l *Lease) Valid() bool { return l.disabled || int64(time.Since(l.origin)) < l.expiry.Load() }
 
-// BeforeHeartbeat must be called before sending a heartbeat with the timeout life. It returns the expiry to
-// pass to Grant. If the timeout has become shorter, that applies at once, even without a response.
+// BeforeHeartbeat must be called before a heartbeat is sent. life is the timeout that the heartbeat carries. The result is the
+// expiry to pass to Grant. If the timeout has become shorter, the lease is shortened at once, even without a response.
 func (l *Lease) BeforeHeartbeat(life time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,8 +83,8 @@ func (l *Lease) ConnectionLost() {
 	l.needsAllAcks.Store(!l.disabled)
 }
 
-// maxElectionTime is how long an election may take after a connection has closed. A response within it does not
-// confirm the role.
+// maxElectionTime is how long an election may take after a connection has closed. A response within this time does not confirm
+// the role.
 const maxElectionTime = time.Second
 
 // Grant records a controller's response to a heartbeat; until comes from BeforeHeartbeat. It reports whether

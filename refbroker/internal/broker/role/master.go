@@ -12,23 +12,24 @@ import (
 type MasterInfo struct {
 	mu       sync.Mutex
 	addr     string // for requests; empty: unknown
-	haAddr   string // HA address that a name server sent with it
+	haAddr   string // HA address that was reported together with addr
 	verified string // the address that was verified to be of the same group
 	wakeup   chan struct{}
 
-	connected atomic.Bool  // the slave is copying its log
-	flushed   atomic.Int64 // its flushed offset, from mqadmin or the master itself
+	connected atomic.Bool  // the slave is copying the master's log
+	flushed   atomic.Int64 // the master's flushed offset, from mqadmin or the master itself
 }
 
-// Reset forgets everything but the address of the master in a new tenure, which may be "".
+// Reset starts a new tenure: it sets the master's address, which may be "", and clears the HA address and the
+// verification.
 func (m *MasterInfo) Reset(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.addr, m.haAddr, m.verified = addr, "", ""
 }
 
-// SetAddr records the address that the controllers name for the current master. It changes if the master
-// restarts elsewhere before they elect a new one.
+// SetAddr records the address that the controllers name for the current master. The address changes if the
+// master restarts elsewhere before the controllers elect a new master.
 func (m *MasterInfo) SetAddr(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -54,8 +55,8 @@ func (m *MasterInfo) Addrs() (addr, reported string) {
 	return m.addr, m.haAddr
 }
 
-// Report records the addresses that a name server or the master has sent. If the master is elected, the
-// controllers have the last word on addr, and only their master's HA address is accepted.
+// Report records the addresses that a name server or the master has sent. In controller mode (elected), only
+// the controllers decide addr, so a report for any other master is ignored.
 func (m *MasterInfo) Report(addr, haAddr string, elected bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -66,7 +67,7 @@ func (m *MasterInfo) Report(addr, haAddr string, elected bool) {
 	task.Notify(m.wakeup)
 }
 
-// Changed receives a value when the master's address has changed.
+// Changed returns a channel that is signaled when the master's address has changed.
 func (m *MasterInfo) Changed() <-chan struct{} { return m.wakeup }
 
 // SetVerified records that the broker at addr is a master of this group.

@@ -79,7 +79,7 @@ func (s *State) SetPromoting(on bool) { s.promoting.Store(on) }
 // from the start of a promotion on.
 func (s *State) StoresLocally() bool { return s.promoting.Load() || s.IsMaster() }
 
-// BeginHandover fences the master for good, so that it can hand over to a replica.
+// BeginHandover fences the master permanently, so that it can hand over to a replica.
 func (s *State) BeginHandover() { s.handover.Store(true) }
 
 // InHandover reports whether BeginHandover was called.
@@ -112,16 +112,16 @@ func (s *State) RequiredAcks() (acks int, enough bool) {
 	return s.ha.RequiredAcks(alive)
 }
 
-// IsUnderReplicated reports whether the SyncStateSet has fewer members than minInSyncReplicas. It may have shrunk
-// while a message waited for it (Kafka: NOT_ENOUGH_REPLICAS_AFTER_APPEND).
+// IsUnderReplicated reports whether the SyncStateSet has fewer members than minInSyncReplicas. The set may have shrunk while a
+// message waited for the replicas (Kafka: NOT_ENOUGH_REPLICAS_AFTER_APPEND).
 func (s *State) IsUnderReplicated() bool {
 	_, enough := s.ha.RequiredAcks(0)
 	return !enough
 }
 
-// EffectiveAcks returns how many replicas, including the master, must have a message before it is acknowledged,
-// given the result of RequiredAcks. During a handover, or while the controllers may be electing, that is all
-// members of the SyncStateSet, because each may be the next master.
+// EffectiveAcks returns how many replicas, including the master, must have a message before it is acknowledged, given the result
+// of RequiredAcks. During a handover, or while the controllers may be electing, all members of the SyncStateSet must have the
+// message, because each member may be the next master.
 func (s *State) EffectiveAcks(acks int) int {
 	if s.handover.Load() || s.lease.needsAllAcks.Load() {
 		return ha.AllAcks
@@ -129,14 +129,15 @@ func (s *State) EffectiveAcks(acks int) int {
 	return cmp.Or(acks, 1)
 }
 
-// MayAck reports whether the broker is still master and the controllers cannot have elected another. If not,
-// stored messages get FLUSH_SLAVE_TIMEOUT, because they may be lost. It is always true without controllers.
+// MayAck reports whether the broker is still master and the controllers cannot have elected another master. If MayAck is false,
+// stored messages get FLUSH_SLAVE_TIMEOUT, because they may be lost. MayAck is always true without controllers.
 func (s *State) MayAck() bool {
 	return !s.elected || s.lease.Valid() && s.IsMaster()
 }
 
-// CanAck reports whether a stored message may be acknowledged, given the status of its replication. After a
-// timeout it may only without controllers, which could elect a member of the SyncStateSet that lacks it.
+// CanAck reports whether a stored message may be acknowledged, given the status of its replication. After a replication timeout,
+// the message may be acknowledged only without controllers, because controllers could elect a member of the SyncStateSet that
+// lacks the message.
 func (s *State) CanAck(status store.Status) bool {
 	return s.MayAck() && (status == store.PutOK || !s.elected)
 }

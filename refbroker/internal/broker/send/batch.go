@@ -26,7 +26,7 @@ func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 	if len(c.r.Body) > cfg.MaxMessageSize {
 		return c.rejectLongBatch(cfg)
 	}
-	if len(c.h.Properties) > protocol.MaxPropertiesLen { // each message gets a copy of them
+	if len(c.h.Properties) > protocol.MaxPropertiesLen { // each message gets a copy of the header's properties
 		return protocol.RespMessageIllegal, put.IllegalMessageRemark(cfg)
 	}
 	if c.props.DelayLevel > 0 || c.props.HasTimer || c.props.IsTransactional() {
@@ -56,8 +56,8 @@ func (c *sendCall) putBatch() (protocol.ResponseCode, string) {
 	return c.storeResult()
 }
 
-// readBatch decodes the messages in the request's body. Each gets its own properties, followed by the header's,
-// except the batch's id.
+// readBatch decodes the messages in the request's body. Each message gets its own properties, followed by all the header's
+// properties except the batch's UNIQ_KEY.
 func (c *sendCall) readBatch(queue int32, cfg *config.Config) error {
 	c.props.ForBatch = true
 	c.text = c.props.AppendCommon(c.text[:0], cfg)

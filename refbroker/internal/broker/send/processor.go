@@ -38,7 +38,7 @@ type Deps struct {
 	Writer    *put.Writer
 	Delay     *delay.Service
 	Txn       *txn.Service
-	Deliver   func() // calls Store.Dispatch, and responds to the pulls that it has woken
+	Deliver   func() // calls Store.Dispatch, and responds to the pulls that the dispatch has woken
 }
 
 // Processor serves the requests that store a client's message. It has no state of its own.

@@ -12,7 +12,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// recallTag is the tag of a message that recalls another one from the timer.
+// recallTag is the tag of a message that recalls another message from the timer.
 const recallTag = "_RECALL_TAG_"
 
 // recallHandle returns the handle of a message that was given to the timer.

@@ -14,10 +14,9 @@ import (
 // replyTimeout is how long a client may take to accept a reply, as in Java.
 const replyTimeout = 10 * time.Second
 
-// sendReply handles SEND_REPLY_MESSAGE and SEND_REPLY_MESSAGE_V2. It pushes the reply to
-// the client that waits for it, and then stores it, even if the push has failed. The response
-// reports only the result of the push; an error of the store is logged. As in Java, the
-// flow control of sends does not apply.
+// sendReply handles SEND_REPLY_MESSAGE and SEND_REPLY_MESSAGE_V2. It pushes the reply to the client that waits for it, and then
+// stores the reply, even if the push has failed. The response reports only the result of the push; an error of the store is
+// logged. As in Java, the flow control of sends does not apply.
 func (p *Processor) sendReply(r *remoting.Request) {
 	c := replyCall{sendCall: sendCall{sendState: sendState{p: p, r: r}}}
 	defer c.unpinMapping()
@@ -117,8 +116,7 @@ func (c *replyCall) put() bool {
 	return true
 }
 
-// respond responds to the client that replied. If the reply is not stored, the message id is
-// "0", because clients need one.
+// respond responds to the client that replied. If the reply is not stored, the message id is "0", because clients need an id.
 func (c *replyCall) respond(failure string, stored bool) {
 	cfg, resp := c.p.Config.Get(), c.r.Response()
 	if failure != "" {

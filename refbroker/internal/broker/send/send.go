@@ -60,7 +60,7 @@ type sendState struct {
 	topic   *meta.Topic
 	created bool // this message has created the topic
 	half    bool // the message waits for the end of its transaction
-	acks    int  // how many replicas must have it before the response; 0 and 1: only this broker
+	acks    int  // replicas that must have the message before the response; 0 and 1: only this broker
 
 	mapping *meta.Mapping // of a static topic; nil for others, and if the message is for a physical queue
 	counted *meta.Mapping // the mapping that counts this send as pending, if any
@@ -238,7 +238,7 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	if err := c.admitQueue(m.Topic, m.QueueID, c.h.Properties); err != nil {
 		return protocol.RespSystemError, err.Error()
 	}
-	if c.half || c.props.DelayLevel > 0 || c.props.HasTimer { // its later delivery cannot be rejected
+	if c.half || c.props.DelayLevel > 0 || c.props.HasTimer { // the later delivery cannot be rejected
 		c.p.Store.ReserveQueue(m.Topic, m.QueueID)
 	}
 	if code, remark := c.divert(m); code != protocol.RespSuccess {
@@ -252,8 +252,9 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	return c.storeResult()
 }
 
-// typeRemark returns why a message is rejected for its type, or "". Java acknowledges these messages, but does not
-// deliver the first two kinds, and a test must not pass with messages that production would lose.
+// typeRemark returns why a message is rejected for its type, or "". Java acknowledges all these messages, but never delivers a
+// delayed half message, or a message that is wrongly flagged as prepared or rolled back. A test must not pass with messages that
+// production would lose.
 func (c *sendCall) typeRemark() string {
 	switch kind := c.h.SysFlag & protocol.SysFlagTransaction; {
 	case c.half && c.props.IsDelayed():
@@ -303,8 +304,8 @@ func (c *sendCall) initMessage(m *protocol.Message) {
 	}
 }
 
-// retryOrDLQ redirects a message for a retry topic to the group's dead letter queue if it has had too many
-// attempts, or if the group consumes in order.
+// retryOrDLQ redirects a message for a retry topic to the group's dead letter queue if the message has had too many attempts, or
+// if the group consumes in order.
 func (c *sendCall) retryOrDLQ(m *protocol.Message) (protocol.ResponseCode, string) {
 	if !meta.IsRetryTopic(m.Topic) {
 		return protocol.RespSuccess, ""
@@ -384,7 +385,7 @@ func (c *sendCall) reject(code protocol.ResponseCode, remark string) {
 	c.r.Reply(resp)
 }
 
-// Finish writes the message to the log, with those of all requests that were read together. The response then
+// Finish writes the message to the log, together with the messages of all requests that were read together. The response then
 // waits for the disk and the replicas, as far as the config requires.
 func (c *sendCall) Finish() {
 	c.p.Store.FinishAppend(&c.res)
@@ -411,7 +412,8 @@ func (c *sendCall) setAcks() (enough bool) {
 	return enough
 }
 
-// A sendCall waits twice. These views of it implement store.Waiter, so that neither wait allocates.
+// A sendCall waits twice, for the disk and for the replicas. These two types are views of a sendCall that implement store.Waiter,
+// so that neither wait allocates.
 type (
 	flushing    sendCall // waits for the disk
 	replicating sendCall // waits for the other replicas
@@ -428,8 +430,7 @@ func (f *flushing) Stored(s store.Status) {
 	c.respondAfterRegistration()
 }
 
-// Stored is called when the replicas have the message, or on timeout. As in Java, their error replaces the
-// disk's status.
+// Stored is called when the replicas have the message, or on timeout. As in Java, a replication error replaces the disk's status.
 func (f *replicating) Stored(s store.Status) {
 	c := (*sendCall)(f)
 	if s != store.PutOK {
@@ -481,13 +482,13 @@ func (c *sendCall) respond() {
 	c.r.Reply(resp)
 }
 
-// toPart directs a message for a logical queue to its last part. If the producer leaves the
-// choice to the broker, it is a queue that the broker leads.
+// toPart directs a message for a logical queue to the queue's last part. If the producer names no queue, toPart chooses a logical
+// queue that this broker leads.
 func (c *sendCall) toPart() (protocol.ResponseCode, string) {
 	if meta.PhysicalOnly(c.r.Fields) {
 		return protocol.RespSuccess, ""
 	}
-	if c.pinMapping(); c.mapping == nil { // it was deleted meanwhile
+	if c.pinMapping(); c.mapping == nil { // the topic was deleted meanwhile
 		return protocol.RespTopicNotExist, meta.NoTopicRemark(c.h.Topic)
 	}
 	c.logical = c.h.QueueID

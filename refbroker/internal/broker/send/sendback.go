@@ -52,8 +52,8 @@ func (p *Processor) sendBack(r *remoting.Request) {
 // seconds, and then the message is stored twice.
 const sendBackReplicaWait = time.Second
 
-// Stored responds when the replicas have the message, or on timeout. The message is in the log either way, and
-// after an error the consumer would store it again. So it reports an error only if a replica that lacks it may
+// Stored responds when the replicas have the message, or on timeout. The message is in the log either way, and after an error
+// the consumer would store the message again. Stored therefore reports an error only if a replica that lacks the message may
 // become master.
 func (c *sendBackCall) Stored(s store.Status) {
 	if c.responded.Swap(true) {
@@ -72,7 +72,7 @@ type sendBackCall struct {
 	r         *remoting.Request
 	h         protocol.ConsumerSendMsgBackRequestHeader
 	origin    string // topic that the message was first sent to
-	dead      bool   // it goes to the dead letter queue
+	dead      bool   // the message goes to the dead letter queue
 	responded atomic.Bool
 }
 
@@ -85,7 +85,7 @@ func (c *sendBackCall) decodeHeader() error {
 	return new(protocol.ConsumerSendMsgBackRequestHeader).Decode(others)
 }
 
-// run stores the message. The response has to wait for res, unless that is nil.
+// run stores the message. The response has to wait for res, unless res is nil.
 func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	p, cfg := c.p, c.p.Config.Get()
 	g := p.Groups.GetOrCreate(c.h.Group)
@@ -140,7 +140,7 @@ func (c *sendBackCall) isForeign(m *protocol.Message) bool {
 	}
 	id := c.h.OriginMsgID
 	key, _ := protocol.Property(m.Properties, protocol.PropUniqKey)
-	isBatch := m.SysFlag&protocol.SysFlagInnerBatch != 0 // its messages have keys of their own
+	isBatch := m.SysFlag&protocol.SysFlagInnerBatch != 0 // the messages inside a batch have their own keys
 	return id != "" && !isBatch && id != key && id != protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset)
 }
 
@@ -150,7 +150,7 @@ func (c *sendBackCall) isOrdered(name string) bool {
 	return t != nil && t.Order
 }
 
-// rewrite changes the original message into the one to be stored.
+// rewrite turns the original message into the retry or dead-letter message to be stored.
 func (c *sendBackCall) rewrite(m *protocol.Message, t *meta.Topic, g *protocol.SubscriptionGroupConfig) {
 	props := protocol.RemoveProperty(m.Properties, protocol.PropOriginGroup) // see meta.RetryFilter
 	c.origin, _ = protocol.Property(props, protocol.PropRetryTopic)

@@ -53,8 +53,8 @@ func (m *meter) takeReading(now time.Time, grow bool) (size int) {
 	return (cap(m.minute) + cap(m.hour) + cap(m.day)) * int(unsafe.Sizeof(r))
 }
 
-// appendReading appends a reading, unless the last one is younger than step. It puts a zero
-// reading before the first one, so that events before that one count too.
+// appendReading appends a reading, unless the last reading is less than step old. It puts a zero reading before the first
+// reading, so that the events before the first reading count too.
 func appendReading(all []reading, r reading, step time.Duration, kept int, grow bool) []reading {
 	n := len(all)
 	if n == 0 {

@@ -36,7 +36,7 @@ type Metrics struct {
 	popIn, popOut, popRetries *prometheus.CounterVec // revive records written and read, and redeliveries
 
 	timerIn, timerOut *prometheus.CounterVec   // messages with a time of delivery
-	delays            *prometheus.HistogramVec // how long they have to wait
+	delays            *prometheus.HistogramVec // requested delay of timer messages
 }
 
 // ScopeName is the value of the label otel_scope_name, as in Java.
@@ -144,7 +144,7 @@ func (m *Metrics) CountTimerDequeue(topic string) {
 	}
 }
 
-// observeSeconds records a duration in whole seconds. As in Java, it drops negative ones, which come from clock skew.
+// observeSeconds records a duration in whole seconds. As in Java, it drops negative durations, which come from clock skew.
 func observeSeconds(h *prometheus.HistogramVec, ms int64, labels ...string) {
 	if s := ms / 1000; s >= 0 {
 		h.WithLabelValues(labels...).Observe(float64(s))

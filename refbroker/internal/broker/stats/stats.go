@@ -16,8 +16,8 @@ import (
 	"rmqbench/refbroker/protocol"
 )
 
-// statsKey returns the key under which k is counted. As in Java, all light message queues share one, because
-// they are many and short-lived.
+// statsKey returns the key under which k is counted. As in Java, all light message queues share one key, because they are
+// many and short-lived.
 func statsKey(k protocol.TopicGroup) protocol.TopicGroup {
 	if strings.HasPrefix(k.Topic, protocol.PrefixLMQ) {
 		k.Topic = protocol.PrefixLMQ
@@ -53,7 +53,7 @@ type Stats struct {
 	Memory budget.Table // of the pairs and of all readings; SampleMeters measures it
 
 	put, get          meter        // messages of the whole broker
-	userPut, userGet  meter        // without those of system topics
+	userPut, userGet  meter        // the same, without system topics
 	checkpoints, acks meter        // checkpoints of pops, and messages acknowledged
 	getFound, getMiss atomic.Int64 // pulls with and without messages
 	getMax            atomic.Int64 // longest store read of a pull, ns
@@ -115,7 +115,7 @@ func (s *Stats) ObserveGetTime(took time.Duration) {
 // CountSendBack counts a message of a topic that a group sent back.
 func (s *Stats) CountSendBack(k protocol.TopicGroup) { s.groupStats(k).sendBacks.add(1) }
 
-// CountCheckpoint counts a checkpoint: that of a pop, or of a message with a new invisible time.
+// CountCheckpoint counts a checkpoint, which was written for a pop or for a change of a message's invisible time.
 func (s *Stats) CountCheckpoint(k protocol.TopicGroup) {
 	s.checkpoints.add(1)
 	s.groupStats(k).checkpoints.add(1)

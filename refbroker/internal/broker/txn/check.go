@@ -21,7 +21,7 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// escapeHalf moves a half message to another broker, which then checks it.
+// escapeHalf moves a half message to another broker, which then checks the transaction.
 func (s *Service) escapeHalf(half *protocol.Message) error {
 	m := *half
 	if !restoreTopic(&m) {
@@ -217,7 +217,7 @@ func (c *checkRun) commitProgress(at int64) {
 		c.s.Offsets.RequireLogFlush() // the copies and commits must be on disk before these offsets
 		if at != c.half {
 			c.s.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicHalf, Group: SystemGroup}, c.queue, at)
-			// At once: after a crash, Java would check messages again that were put back.
+			// Save at once: after a crash, a Java broker would check the messages that were put back a second time.
 			meta.LogUnsaved(c.s.Log, "consumer offsets", c.s.Offsets.Save(c.s.Store.Flush))
 		}
 		if op != c.op { // after the save: with this offset and the old half offset, ended transactions would seem open
@@ -248,7 +248,7 @@ func (c *checkRun) checkHalf(at int64) (int64, error) {
 	}
 	var m protocol.Message
 	if err := c.s.readHalf(phys, &m); err != nil && !errors.Is(err, errNoHalf) {
-		return at, err // the next attempt to read it may succeed
+		return at, err // the next read may succeed
 	} else if err != nil {
 		c.s.Log.Error("half message cannot be read and is skipped", "queue", c.queue, "offset", at, "physical", phys)
 		return at + 1, nil
@@ -258,7 +258,7 @@ func (c *checkRun) checkHalf(at int64) (int64, error) {
 	if c.s.isMarkedEnded(halfKey{c.queue, at}) || phys < c.s.tenureStart && c.s.wasResolved(&m) {
 		return at + 1, nil
 	}
-	if !c.s.Role.IsMaster() { // it acts as master
+	if !c.s.Role.IsMaster() { // this broker is a slave that acts as master
 		return at + 1, c.s.escapeHalf(&m)
 	}
 	return c.decide(at, &m)
@@ -289,7 +289,8 @@ func (s *Service) wasResolved(half *protocol.Message) bool {
 		})
 }
 
-// hasMessage reports whether a topic has a message with the key of a half message for which follows is true.
+// hasMessage reports whether a topic has a copy of a half message for which follows returns true. A copy has the same unique key,
+// born time and body CRC.
 func (s *Service) hasMessage(topic, uniq string, half *protocol.Message, follows func(*protocol.Message) bool) bool {
 	const margin = 2000 // times in the index are in seconds
 	found := false
@@ -338,9 +339,9 @@ func (c *checkRun) decide(at int64, m *protocol.Message) (int64, error) {
 	return at, errCheckLater
 }
 
-// skipImmune puts back a half message that is still within its immunity time, so that the check can continue
-// past it. The copy carries the original offset, by which the producer may end the transaction. Java counts
-// this as a check, and so may discard a message without ever checking it; here only real checks count.
+// skipImmune puts back a half message that is still within its immunity time, so that the check can continue past it. The copy
+// carries the original offset, by which the producer may end the transaction. Java counts putting the message back as a check,
+// and so may discard a message without ever checking it; here only real checks count.
 func (c *checkRun) skipImmune(at int64, m *protocol.Message) (int64, error) {
 	origin := at
 	if text, ok := protocol.Property(m.Properties, protocol.PropPreparedQueueOffset); ok {

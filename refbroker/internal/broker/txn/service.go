@@ -45,24 +45,24 @@ type Deps struct {
 
 // Service handles half messages, which are stored before their producer knows whether to commit them.
 //
-// They wait in RMQ_SYS_TRANS_HALF_TOPIC. END_TRANSACTION either commits one, which appends a copy to its
-// original topic, or rolls it back. Either way its offset is added to an op message in
-// RMQ_SYS_TRANS_OP_HALF_TOPIC. A periodic check visits the half messages that no op message lists. It sends
-// each to a producer, and puts it back at the end of the queue with a higher check count.
+// Half messages wait in RMQ_SYS_TRANS_HALF_TOPIC. END_TRANSACTION either commits a half message, which appends a copy to the
+// original topic, or rolls it back. Either way the half message's offset is added to an op message in
+// RMQ_SYS_TRANS_OP_HALF_TOPIC. A periodic check visits the half messages that no op message lists. The check sends each such
+// message to a producer, and puts the message back at the end of the queue with a higher check count.
 //
-// A committed message is delivered at least once. A crash loses the op messages of the last
-// transactionOpBatchInterval, and the check may restart at an earlier offset. It then recognizes messages that
-// were committed or put back by their UNIQ_KEY, and checks the others again.
+// A committed message is delivered at least once. A crash loses the op messages of the last transactionOpBatchInterval, and the
+// check may restart at an earlier offset. The check then recognizes messages that were committed or put back by their UNIQ_KEY,
+// and checks the other messages again.
 type Service struct {
 	Deps
 	Counts      *timer.Counts
 	tenureStart int64 // end of the log at the start of the tenure
 
-	// ending is read-locked while a transaction is being ended, and write-locked while the check tests whether
-	// one has ended and puts it back.
+	// ending is read-locked while a transaction is being ended. The check write-locks it while it tests whether a transaction has
+	// ended and puts the half message back.
 	ending sync.RWMutex
 
-	endLocks [64]sync.Mutex // striped by UNIQ_KEY; held from testing whether a transaction has ended until it has
+	endLocks [64]sync.Mutex // striped by UNIQ_KEY; makes hasEnded and the end of a transaction atomic
 	writing  sync.Mutex     // held while op messages are written
 
 	mu     sync.Mutex
@@ -176,10 +176,10 @@ func (s *Service) endTransaction(r *remoting.Request, h *protocol.EndTransaction
 	}
 }
 
-// Stored responds with success, whatever the replicas did.
+// Stored responds with success, even if the replication has failed.
 func (c *endCall) Stored(store.Status) { c.r.Reply(c.r.Response()) }
 
-// end ends the transaction. The response has to wait for res, unless that is nil.
+// end ends the transaction. The response has to wait for res, unless res is nil.
 func (c *endCall) end() (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	c.s.ending.RLock()
 	defer c.s.ending.RUnlock()
@@ -199,8 +199,8 @@ func (c *endCall) end() (res *store.PutResult, code protocol.ResponseCode, remar
 	return c.endOnce(half)
 }
 
-// endOnce ends a transaction unless it has already ended. A client that times out repeats its request, perhaps
-// while the first one still waits for replicas.
+// endOnce ends a transaction unless it has already ended. A client that times out repeats its request, perhaps while the first
+// request still waits for replicas.
 func (c *endCall) endOnce(half *protocol.Message) (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	uniq, _ := protocol.Property(half.Properties, protocol.PropUniqKey)
 	lock := &c.s.endLocks[uint64(protocol.TagsCode(uniq))%uint64(len(c.s.endLocks))]
@@ -223,8 +223,9 @@ func (c *endCall) endOnce(half *protocol.Message) (res *store.PutResult, code pr
 	return res, protocol.RespSuccess, ""
 }
 
-// readHalf reads the half message at a physical offset from its consume queue, even if the
-// replicas do not have it yet. errNoHalf means that there is none. After another error there may be one.
+// readHalf reads the half message at a physical offset that was taken from the consume queue, even if the replicas do not have
+// the message yet. errNoHalf means that there is no half message at the offset. After any other error the message may exist, and
+// the caller should retry.
 func (s *Service) readHalf(phys int64, m *protocol.Message) error {
 	err := s.Store.LookupUnconfirmed(phys, func(record []byte) error {
 		if _, err := protocol.DecodeMessage(slices.Clone(record), m); err != nil {
@@ -243,8 +244,8 @@ func (s *Service) readHalf(phys int64, m *protocol.Message) error {
 
 var errNoHalf = errors.New("no half message at that offset")
 
-// validate runs Java's checks in Java's order, and then compares the transaction's id. Java relies on the offsets
-// alone, but after a power cut or a truncation they may belong to another transaction.
+// validate runs Java's checks in Java's order, and then compares the transaction's id. Java relies on the offsets alone, but
+// after a power loss or a truncation the offsets may belong to another transaction.
 func (c *endCall) validate(half *protocol.Message) (protocol.ResponseCode, string) {
 	age := time.Now().UnixMilli() - half.BornTimestamp
 	immunity, _ := protocol.Property(half.Properties, protocol.PropCheckImmunityTime)
@@ -274,8 +275,8 @@ func immunityTime(text string, timeout int64) int64 {
 	return max(protocol.SecondsToMillis(n), timeout)
 }
 
-// commit stores a half message under its own topic, or as a delayed message if it has a
-// delay level or a time. As in Java, its other properties stay.
+// commit stores a copy of a half message under its original topic and queue, or forwards the copy if its static queue has moved.
+// As in Java, the message keeps its properties.
 func (s *Service) commit(half *protocol.Message, phys int64) (res *store.PutResult, code protocol.ResponseCode, remark string) {
 	m := *half
 	if !restoreTopic(&m) {
@@ -296,7 +297,8 @@ func (s *Service) commit(half *protocol.Message, phys int64) (res *store.PutResu
 	return &stored, protocol.RespSuccess, ""
 }
 
-// restoreTopic gives a message of the half topic its own topic and queue back.
+// restoreTopic restores the original topic and queue of a half message. It returns false if the properties name no valid topic
+// and queue.
 func restoreTopic(m *protocol.Message) bool {
 	topic, _ := protocol.Property(m.Properties, protocol.PropRealTopic)
 	queue, _ := protocol.Property(m.Properties, protocol.PropRealQueueID)
@@ -405,7 +407,7 @@ func (s *Service) takeOps(interval time.Duration) (queue int32, text []byte) {
 			continue
 		}
 		n := len(batch.text)
-		if n > limit { // cut after the number that crosses the limit
+		if n > limit { // split after the number that crosses the limit
 			n = limit + slices.Index(batch.text[limit-1:], ',')
 		}
 		text = slices.Clone(batch.text[:n])
