@@ -18,7 +18,8 @@ type RouteOption func(*route)
 func Inline() RouteOption { return func(r *route) { r.inline, r.recycled = true, true } }
 
 // InlineIf runs the handler in the reader of the connection for the requests that isQuick accepts, and on the route's pool for
-// the others. Neither isQuick nor the handler of an accepted request may block.
+// the others. Nothing else is read from the connection meanwhile, so isQuick must not block, and the handler of an accepted
+// request may wait only rarely and briefly. The broker's inline pulls wait up to 100 ms if the store's dispatcher has stalled.
 func InlineIf(isQuick func(*Request) bool) RouteOption { return func(r *route) { r.isQuick = isQuick } }
 
 // On runs the handler on a pool.
