@@ -1,6 +1,7 @@
 package results
 
 import (
+	"reflect"
 	"slices"
 
 	"rmqbench/results/i18n"
@@ -153,16 +154,39 @@ const (
 	KindNotReplayed  = "notReplayed"  // after the offset of a rewind, and not delivered again
 )
 
-// add adds another run's counts of sends, deliveries and consistency checks, and appends that run's groups. The totals
-// of explained repeats, rewinds, dead letters, early deliveries and transactions are not added.
+// add adds the counts of another run, for the whole run and for each consumer group.
 func (l *Ledger) add(o *Ledger) {
-	l.Sent, l.Acked, l.Failed, l.Unknown = l.Sent+o.Sent, l.Acked+o.Acked, l.Failed+o.Failed, l.Unknown+o.Unknown
-	l.Received, l.Lost, l.Duplicated, l.OutOfOrder = l.Received+o.Received, l.Lost+o.Lost, l.Duplicated+o.Duplicated, l.OutOfOrder+o.OutOfOrder
-	l.Corrupt, l.Foreign, l.Left = l.Corrupt+o.Corrupt, l.Foreign+o.Foreign, l.Left+o.Left
-	l.Resent, l.Copies, l.Unchecked = l.Resent+o.Resent, l.Copies+o.Copies, l.Unchecked+o.Unchecked
-	l.ConsumesOnly, l.Identified = o.ConsumesOnly, l.Identified+o.Identified
+	addCountFields(l, o)
+	l.ConsumesOnly = o.ConsumesOnly
 	l.Consistency.add(&o.Consistency)
-	l.Groups = append(l.Groups, o.Groups...) // one entry per run: Coverage needs them
+	for _, g := range o.Groups {
+		if i := slices.IndexFunc(l.Groups, func(own GroupLedger) bool { return own.Name == g.Name }); i >= 0 {
+			l.Groups[i].add(&g)
+		} else {
+			l.Groups = append(l.Groups, g)
+		}
+	}
+}
+
+func (g *GroupLedger) add(o *GroupLedger) {
+	isKnown := g.Expected >= 0 && o.Expected >= 0
+	addCountFields(g, o)
+	if !isKnown {
+		g.Expected = -1
+	}
+	g.Unordered = g.Unordered || o.Unordered
+	g.ConsumerOrder.Add(&o.ConsumerOrder)
+}
+
+// addCountFields adds each int64 field of other to that of sum. It uses reflection, so that a count that is added to one of these
+// types cannot be forgotten, and then be shown as a measured 0.
+func addCountFields[T Ledger | GroupLedger | Operation](sum, other *T) {
+	to, from := reflect.ValueOf(sum).Elem(), reflect.ValueOf(other).Elem()
+	for i := range to.NumField() {
+		if field := to.Field(i); field.Kind() == reflect.Int64 {
+			field.SetInt(field.Int() + from.Field(i).Int())
+		}
+	}
 }
 
 // Ledger accounts for every message by the identity in its body.

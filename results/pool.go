@@ -155,9 +155,7 @@ func (r *Run) sumOf(p Phase) *Phase {
 func (sum *Phase) addCounts(p Phase) {
 	for o := range p.allOperations {
 		s := sum.operation(o.Name, o.Group, o.Broker)
-		s.Planned, s.Count, s.Bytes = s.Planned+o.Planned, s.Count+o.Count, s.Bytes+o.Bytes
-		s.Sends, s.Completed, s.CompletedBytes = s.Sends+o.Sends, s.Completed+o.Completed, s.CompletedBytes+o.CompletedBytes
-		s.NegativeTime += o.NegativeTime
+		addCountFields(s, o)
 		for kind, n := range o.Errors {
 			s.Errors[kind] += n
 		}

@@ -2,6 +2,8 @@ package results
 
 import (
 	"errors"
+	"slices"
+	"strconv"
 	"testing"
 	"time"
 )
@@ -112,6 +114,29 @@ func TestPoolWithoutLoss(t *testing.T) {
 		if m.Name == "lost" {
 			t.Errorf("%v messages are lost, of a group of which only the broker knows what it was to get", m.Value)
 		}
+	}
+}
+
+// A pool has the sum of every count, and one entry for each consumer group.
+func TestPoolAddsAllCounts(t *testing.T) {
+	t.Parallel()
+	var recs []*Record
+	for _, n := range []int64{1, 2} {
+		recs = append(recs, &Record{Dir: t.TempDir(), Run: Run{
+			ID: strconv.FormatInt(n, 10), Phases: []Phase{{Name: "rush", Operations: []Operation{{Name: OpSend, OneWay: n}}}},
+			Ledger: Ledger{Early: n, Visible: n, Groups: []GroupLedger{{Name: "g", Expected: 9, Lost: n}}},
+		}})
+	}
+	all, err := Pool(recs)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := all.Run.Ledger
+	if l.Early != 3 || l.Visible != 3 || !slices.Equal(l.Groups, []GroupLedger{{Name: "g", Expected: 18, Lost: 3}}) {
+		t.Errorf("got %+v", l)
+	}
+	if n := all.Run.Phases[0].Operations[0].OneWay; n != 3 {
+		t.Errorf("%d messages were sent one-way, want 3", n)
 	}
 }
 
