@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist image-dev test test-e2e test-java test-peers test-browser test-kubernetes test-diagnosis vet cross portable race lint bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects fuzz-short images clean
+.PHONY: build dist image-dev test test-e2e test-java test-peers test-browser test-guides test-kubernetes test-diagnosis vet cross portable race lint bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -40,6 +40,9 @@ test-peers: ## the drivers and profiles of Kafka, RabbitMQ and ActiveMQ; needs J
 test-browser: ## the pages in headless Chromium, which must be on the PATH or named by CHROMIUM
 	$(GO) test -tags browser -count 1 ./test/browser
 
+test-guides: ## the commands of the tutorial and the guides, as they are written; prints their output; needs Linux; ONLY=gate-in-ci selects
+	$(GO) test -tags guides -count 1 -timeout 60m -v -run 'TestGuides/$(ONLY)' ./test/guides
+
 test-kubernetes: ## deploy/ and --on kubernetes with real pods; needs Linux, root, micromamba and apt-get
 	@test "$$(uname)" = Linux || { echo "these tests start a kubelet, which needs Linux"; exit 1; }
 	$(GO) test -tags kubernetes -count 1 -timeout 40m -v ./test/kubernetes
@@ -50,7 +53,7 @@ test-diagnosis: ## the blind test of the findings; needs Linux, root and Java; T
 	  -from $(or $(FROM),1) -seeds $(or $(SEEDS),-1) -healthy $(or $(HEALTHY),-1) -pairs $(or $(PAIRS),-1) -keep '$(abspath $(KEEP))'
 
 vet: ## vet with every build tag, so that no test stops compiling unnoticed
-	$(GO) vet -tags e2e,java,soak,browser,kubernetes,diagnosis ./...
+	$(GO) vet -tags e2e,java,soak,browser,kubernetes,diagnosis,guides ./...
 	$(GO) vet -race -tags e2e,java,soak $(sort $(dir $(shell grep -rlE --include='*.go' '^//go:build .*race' .)))
 
 # vet needs only the types of dependencies, so they are compiled without optimization. darwin/amd64 has the same files as darwin/arm64.

@@ -29,7 +29,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [lint, race, portable, sim SEEDS=700, oracle-defects]
+        target: [lint, race, portable, sim SEEDS=700, oracle-defects, test-guides]
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6

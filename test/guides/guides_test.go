@@ -21,7 +21,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 
 	"rmqbench/test/internal/harness"
@@ -72,10 +71,10 @@ func newReader(t *testing.T) *reader {
 	return r
 }
 
-// shell returns a shell in a process group of its own, like that of a terminal.
+// shell returns a shell for a block. If the block is a single command, bash replaces itself by it, so signals reach the command.
 func (r *reader) shell(script string) *exec.Cmd {
 	cmd := exec.Command("bash", "-eu", "-c", script)
-	cmd.Dir, cmd.Env, cmd.SysProcAttr = r.dir, r.env, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Dir, cmd.Env = r.dir, r.env
 	return cmd
 }
 
@@ -90,7 +89,7 @@ func (r *reader) follow(directive, language, text string) {
 		return
 	}
 	if pattern, ok := strings.CutPrefix(directive, "background until "); ok {
-		r.background = harness.Start(r.t, r.shell(text))
+		r.background = harness.Start(r.t, r.shell(strings.TrimSpace(text)))
 		r.background.Await(pattern)
 		return
 	}
@@ -106,7 +105,7 @@ func (r *reader) follow(directive, language, text string) {
 	r.finish(harness.Start(r.t, r.shell(text)), codes)
 	if interrupts {
 		r.background.Await(pattern)
-		harness.Must(r.t, syscall.Kill(-r.background.Process.Pid, syscall.SIGINT))
+		harness.Must(r.t, r.background.Process.Signal(os.Interrupt))
 		r.finish(r.background, verdictCodes)
 	}
 }
