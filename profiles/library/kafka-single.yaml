@@ -7,8 +7,8 @@ kind: java
 java: {version: 4.4.0, heap: 2g}
 settings:
   message.max.bytes: 4325376    # RocketMQ's 4 MiB, and room for headers
-  group.initial.rebalance.delay.ms: 0
-  offsets.topic.num.partitions: 4
+  group.initial.rebalance.delay.ms: 0   # consumers join at once, as in Kafka's sample configuration
+  offsets.topic.num.partitions: 4       # instead of 50, so that the first group starts sooner
   offsets.topic.replication.factor: 1
 nodes:
   - {name: broker-a, role: broker}

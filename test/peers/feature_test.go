@@ -104,11 +104,26 @@ func testBatch(f *fixture) {
 	for _, body := range bodies {
 		batch.Batch = append(batch.Batch, driver.Item{Body: []byte(body), Tag: "tag" + body, Key: "key" + body})
 	}
-	f.newProducer(driver.ProducerConfig{}).send(batch)
+	f.newProducer(driver.ProducerConfig{Batches: true}).send(batch)
 	for body, r := range m.want(bodies...) {
 		if r.Tag != "tag"+body || r.Key != "key"+body {
 			f.Errorf("%+v", r)
 		}
+	}
+}
+
+// testWholeBatches counts Kafka's requests by the client's ID, which is in the header of each. The client could split a batch.
+func testWholeBatches(f *fixture) {
+	const batches = 20
+	f.setUp(driver.TypeNormal, driver.ConsumerConfig{})
+	p := f.newProducer(driver.ProducerConfig{Batches: true})
+	p.awaitAck() // the client has its connections now
+	requests := f.relay.watch("producer-")
+	for range batches {
+		p.send(&driver.Message{Batch: slices.Repeat([]driver.Item{{Body: []byte("small")}}, 2000)})
+	}
+	if n := len(requests()); n != batches {
+		f.Errorf("%d batches took %d requests", batches, n)
 	}
 }
 

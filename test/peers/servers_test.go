@@ -11,6 +11,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/refbroker/filter"
 	"rmqbench/test/internal/harness"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/amqp"
 	"rmqbench/workloads/driver/amqp091"
@@ -83,6 +84,9 @@ func TestPeer(t *testing.T) {
 		r, server := p.start(t)
 		for _, name := range slices.Sorted(maps.Keys(p.variants)) {
 			t.Run(name, func(t *testing.T) { runSuite(t, p.subject(t, r, p.variants[name])) })
+		}
+		if p.system == "kafka" {
+			p.subject(t, r, nil).runCase(t, testCase{"one request for each batch", workloads.Batches, testWholeBatches})
 		}
 		t.Run("external", func(t *testing.T) { testExternal(t, p, r) })
 		select {

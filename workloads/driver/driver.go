@@ -201,6 +201,7 @@ type ProducerConfig struct {
 	Transaction  bool                  // messages will have a Transaction
 	Request      bool                  // messages will be requests
 	OneWay       bool                  // messages will be one-way
+	Batches      bool                  // messages will be batches
 	// TraceTopic, if set, is where the client records its sends. Only the driver client-go does.
 	TraceTopic string
 	// Stagger, in [0, 1), keeps producers that start together out of step. It is the share of the topic's queues that

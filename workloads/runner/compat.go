@@ -57,7 +57,7 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 // warnNoEffect warns of settings that this run cannot apply. They are not errors, because a workload has to run unchanged
 // on every target and at every scale.
 func warnNoEffect(plan *workloads.Plan, p *profiles.Profile, c driver.Capabilities) (warnings []i18n.Message) {
-	if plan.SetsQueues && c.SingleQueue {
+	if plan.SetsQueues && c.SingleQueue && slices.ContainsFunc(plan.Topics, func(t workloads.Topic) bool { return t.Queues > 1 }) {
 		warnings = append(warnings, i18n.Coded("queues.single", "`queues` has no effect: a topic of %s has one queue", p.System.String()))
 	} else if plan.SetsQueues && p.ClientOnly() {
 		warnings = append(warnings, i18n.Coded("queues.existing", "`queues` has no effect: client-only mode uses the queues that exist"))

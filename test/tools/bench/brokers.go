@@ -45,7 +45,9 @@ var (
 	singleKafka     = entrant{name: "Kafka", profile: "kafka-single"}
 	singleRabbitMQ  = entrant{name: "RabbitMQ classic", profile: "rabbitmq-single"}
 	singleArtemis   = entrant{name: "Artemis", profile: "artemis-single"}
-	singleActiveMQ  = entrant{name: "ActiveMQ", profile: "activemq-single"}
+	singleActiveMQ  = entrant{"ActiveMQ", "activemq-single", "", []string{ // the defaults, which the profile changes for syncs and priorities
+		"broker.kahadb.concurrentStoreAndDispatchQueues=true", "broker.policy.prioritizedMessages=false",
+	}}
 )
 
 // The replicated systems. RocketMQ has three replicas, as Kafka and RabbitMQ do, because one survivor could not store two

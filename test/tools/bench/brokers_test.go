@@ -1,66 +1,114 @@
 package main
 
 import (
-	"math"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
+	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
-	"rmqbench/workloads/capacity"
+	"rmqbench/workloads/runner"
 )
 
-func TestBrokersPageBeginsWithLosses(t *testing.T) {
+// The published comparisons are what their data generates.
+func TestComparisonsAgreeWithData(t *testing.T) {
 	t.Parallel()
-	priority := func(outcomes ...results.Support) (m measurement) {
-		for _, o := range outcomes {
-			m.Features = append(m.Features, results.FeatureTarget{Experiments: []results.Experiment{{Feature: i18n.Plain("priority"), Outcome: o}}})
+	const root = "../../.."
+	for _, p := range []comparisonPage{brokersPage, javaPage} {
+		data, err := readJSON[comparison](filepath.Join(root, p.dataFile()), "restore it from the repository")
+		if err != nil {
+			t.Fatal(err)
 		}
-		return m
-	}
-	load := func(met, missed float64, p99 ...float64) measurement {
-		return measurement{Met: met, Missed: missed, Samples: map[string][]float64{"steady.send.p99": p99}}
-	}
-	page := brokersPage{
-		"RocketMQ/features": priority(results.Works, results.Fails), "refbroker/features": priority(results.NotOffered, results.Works),
-		"RocketMQ/load": load(3000, 4500, 4000, 4100, 4200, math.MaxFloat64), "refbroker/load": load(4500, 0, 500, 510, 520, 530),
-		"Kafka/load": load(7000, 10000, 1000, 1010, 1020, 1030),
-	}.markdown()
-	rest := page
-	for _, want := range []string{
-		"Where RocketMQ loses", "priority: fails, but works on refbroker", "misses the threshold at 4,500/s, and Kafka meets it at 7,000/s",
-		"send p99: ", "of refbroker", "worse", "Where refbroker loses\n\n- In nothing", // a lower bound is no loss
-		"| priority | ✗ fails (guide: no) | ✓ works | not measured |", "| 3,000/s to 4,500/s | at least 4,500/s |", "to unbounded; 4)",
-	} {
-		var found bool
-		if _, rest, found = strings.Cut(rest, want); !found {
-			t.Fatalf("%q is missing or out of place in\n%s", want, page)
+		files, err := p.generate(os.DirFS(root), data)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name, want := range files {
+			if got, err := fs.ReadFile(os.DirFS(root), name); string(got) != want {
+				t.Errorf("%s differs from what %s generates (%v): run `make compare-brokers BENCHFLAGS=-only=`", name, p.dataFile(), err)
+			}
 		}
 	}
 }
 
-func TestInvalidRunGivesNoSample(t *testing.T) {
+// Every system can run the workloads of its experiments.
+func TestExperimentsAreValid(t *testing.T) {
 	t.Parallel()
-	m := measurement{Samples: map[string][]float64{}}
-	late := &results.Record{Run: results.Run{Verdict: results.Verdict{Status: results.Invalid, Reasons: []string{"late"}},
-		Faults: []results.Fault{{Action: "kill", Gap: map[string]int64{results.GapClient: 5}}}}}
-	if m.add(late) || outcomeOf(&late.Run) != capacity.Invalid || len(m.Samples) > 0 || len(m.Notes) != 1 {
-		t.Errorf("got %+v", m)
+	for _, e := range experiments {
+		for _, en := range e.entrants {
+			_, err := runner.Prepare(runner.Options{
+				Workload: filepath.Join("workloads", e.name+".yaml"), Profile: en.profile, Driver: en.driver,
+				Set: append([]string{"durability=" + e.durability}, en.set...), NodeSchema: cli.Schema{}, Notice: func(i18n.Message) {},
+			})
+			if err != nil {
+				t.Errorf("%s on %s: %v", e.name, en.name, err)
+			}
+		}
 	}
 }
 
-func TestKillOfAnUnrecoveredClusterGivesNoSample(t *testing.T) {
+func TestComparisonPage(t *testing.T) {
 	t.Parallel()
-	kill := func(ready int, gap int64) results.Fault {
-		return results.Fault{Action: "kill", Ready: ready, Gap: map[string]int64{results.GapClient: gap}}
+	measured := func(cpu, p99 []float64) *series {
+		return &series{Samples: map[string][]float64{cpuColumn.metric: cpu, "steady.send.p99": p99}}
 	}
-	m := measurement{Samples: map[string][]float64{}}
-	err := m.addKills(&results.Record{Run: results.Run{
-		Verdict: results.Verdict{Status: results.Valid}, Nodes: make([]results.Node, 1),
-		Profile: results.Profile{Durability: new(results.Durability)}, Faults: []results.Fault{kill(2, 5), kill(1, 50), kill(2, 7)},
-	}})
-	if err != nil || !slices.Equal(m.Samples["kill.client"], []float64{5000, 7000}) || !strings.HasPrefix(m.Notes[0], "1 of 3 kills") {
-		t.Errorf("got %+v, %v", m, err)
+	priority := func(outcomes ...results.Support) []results.FeatureTarget {
+		return mapSlice(outcomes, func(o results.Support) results.FeatureTarget {
+			return results.FeatureTarget{Experiments: []results.Experiment{{Feature: i18n.Plain("priority"), Outcome: o}}}
+		})
+	}
+	c := comparison{
+		Results: map[string]map[string]*series{"everyday": {
+			rocketmq:  measured([]float64{400, 401, 402, 403, 404}, []float64{900, 901, 902, 903, unbounded}),
+			refbroker: measured([]float64{200, 201, 202, 203, 204}, []float64{500, 700, 800, 900, 950}),
+			"Kafka":   measured([]float64{100, 101, 102, 103, 104}, []float64{600, 650, 750, 850, 990}),
+			"Artemis": measured([]float64{1, 2, 3, 4}, nil), // too few to win
+		}},
+		Features: map[string][]results.FeatureTarget{
+			rocketmq: priority(results.Works, results.Fails), refbroker: priority(results.NotOffered, results.Works),
+		},
+	}
+	c.Results["everyday"]["Kafka"].Remarks = []string{"round 2: late"}
+	page := pageWithParts("summary", "everyday", "single", "batches", "failover", featuresPart, "circumstances")
+	files, err := brokersPage.generate(fstest.MapFS{"docs/brokers.md": page}, c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantInOrder(t, files["docs/brokers.md"],
+		"Kafka has the lowest CPU time per message: 102 µs against 202 µs for refbroker. RocketMQ has 402 µs.\n",
+		"Where refbroker loses", "CPU time per message is 202 µs against 102 µs for Kafka. The ratio is 1.98× (", ").\n",
+		"send p99 is 800 µs against 750 µs for Kafka", "within the noise.\n",
+		"| RocketMQ | **402 µs** (400 µs to 404 µs) | not measured | **902 µs** (900 µs to unbounded) |",
+		"| Artemis | too few runs: 1 µs, 2 µs, 3 µs, 4 µs |", "- Kafka, round 2: late.\n", "has not been measured",
+		"| priority | ✗ fails | ✓ works | not measured |")
+	if svg := files["docs/images/brokers.svg"]; !strings.Contains(svg, ">102 µs<") || strings.Contains(svg, "2.50 µs") {
+		t.Errorf("the chart must have the medians of five runs, and no others:\n%s", svg)
+	}
+
+	stored := comparison{Results: map[string]map[string]*series{"single": {rocketmq: {}}}}
+	javaPage.update(&stored, c)
+	if len(stored.Results["everyday"]) != 2 || len(stored.Results["single"]) != 1 || stored.Features != nil || len(c.Results["everyday"]) != 4 {
+		t.Errorf("the update of the page about Java gives %+v", stored)
+	}
+}
+
+// An invalid run counts and is named. Only a run that did not finish gives no sample.
+func TestSeriesKeepsInvalidRuns(t *testing.T) {
+	t.Parallel()
+	s := series{Samples: map[string][]float64{}}
+	for i, status := range []results.Status{results.Invalid, results.Incomplete} {
+		s.add(i+1, &results.Record{Run: results.Run{
+			Verdict: results.Verdict{Status: status, Reasons: []string{"late"}}, Nodes: []results.Node{{PeakAnonBytes: 7}},
+			Profile: results.Profile{Durability: new(results.Durability)},
+		}}, []column{{metric: "nodes.peakAnonBytes"}})
+	}
+	want := []string{"round 1: late", "round 2: the run did not finish, and gives no sample: late"}
+	if !slices.Equal(s.Samples["nodes.peakAnonBytes"], []float64{7}) || !slices.Equal(s.Remarks, want) {
+		t.Errorf("got %+v", s)
 	}
 }

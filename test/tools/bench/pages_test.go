@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,7 +14,7 @@ import (
 	"rmqbench/results"
 )
 
-// The published pages and plots are what the data generates. `make compare-java` generates them again.
+// The published pages and plots are what the data generates. `make bench-page` generates them again.
 func TestPagesAgreeWithData(t *testing.T) {
 	t.Parallel()
 	const root = "../../.."
@@ -28,11 +29,8 @@ func TestPagesAgreeWithData(t *testing.T) {
 	}
 	for name, want := range files {
 		if got, err := fs.ReadFile(repository, name); string(got) != want {
-			t.Errorf("%s differs from what %s generates (%v): run `make compare-java`", name, dataFile, err)
+			t.Errorf("%s differs from what %s generates (%v): run `make bench-page`", name, dataFile, err)
 		}
-	}
-	if words := len(strings.Fields(files["docs/java.md"])); words > 1500 {
-		t.Errorf("docs/java.md has %d words", words)
 	}
 }
 
@@ -48,11 +46,15 @@ func TestRowsAreConsistent(t *testing.T) {
 			names[r.name] = true
 		}
 	}
-	for _, h := range headlines {
-		if !names[h.row] {
-			t.Errorf("the headline %s is not a row", h.row)
-		}
+}
+
+// pageWithParts returns a page whose generated parts have the text "stale".
+func pageWithParts(names ...string) *fstest.MapFile {
+	text := "before\n"
+	for _, name := range names {
+		text += fmt.Sprintf(beginMarker, name) + "stale\n" + endMarker
 	}
+	return &fstest.MapFile{Data: []byte(text + "after\n")}
 }
 
 func TestGenerate(t *testing.T) {
@@ -61,7 +63,7 @@ func TestGenerate(t *testing.T) {
 	all := []stage{{name: "one", rows: []row{
 		{name: "async-256", title: "send", unit: perSecond},
 		{name: "backlog-lag", title: "highest lag", unit: unit{lower: true}},
-		{name: "other", title: "no headline", unit: perSecond},
+		{name: "other", title: "other", unit: perSecond},
 		{name: "rss", title: "RSS", unit: megabytes, ownHeap: true},
 		{name: "few", unit: perSecond, curve: topics, x: 1},
 		{name: "many", unit: perSecond, curve: topics, x: 10_000},
@@ -89,24 +91,20 @@ func TestGenerate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := &fstest.MapFile{Data: []byte("before\n" + beginMarker + "stale\n" + endMarker + "after\n")}
-	repository := fstest.MapFS{"README.md": page, "README.zh-CN.md": page, "docs/internals/measurements.md": page}
+	page := pageWithParts("rows", "growth", "circumstances")
+	repository := fstest.MapFS{benchmarksPage: page}
 	files, err := data.generate(repository, all)
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantInOrder(t, files["docs/java.md"], "--:|\n| highest lag | 202 | 102 |  | 0.51× (", ") | 4 | **Java** |\n",
-		"| send | 302 msg/s | 92 msg/s | 102 msg/s | 2.96× (", ") | 5 | Go |\n", "| send: CPU per message | 2.0 µs |", "| not measured |",
-		`"no headline": 9 msg/s against Go's 7 msg/s`, "Go has an invalid round, which is left out (late)", "(images/growth-topics.svg)",
+	wantInOrder(t, files[benchmarksPage], "before\n", "| send | 302 msg/s | 92 msg/s | 102 msg/s | 2.96× (", "| … CPU per message | 2.0 µs |",
+		"| highest lag | 202 | 102 |  | too few rounds (4) |", "| RSS | 70 MB | 9,000 MB |  |  |\n",
+		"Go has an invalid round, which is left out (late)", "(../images/growth-topics.svg)",
 		"| topics, 1 to 10,000 | 2 µs to 5 µs (2.50×) | 10 µs to 15 µs (1.50×) | 1 | at most 2×: MISSED |",
-		"measurements of 2s", "(here: 5g)", "2026-01-02 at commit 0123abcd", "Some CPU", "Some JVM")
-	wantInOrder(t, files["docs/internals/measurements.md"], "| RSS | 70 MB | 9,000 MB |  |  |\n")
+		"2026-01-02 at commit 0123abcd", "Some CPU", "Some JVM", "measurement: 2s", "broker: 5g", endMarker+"after\n")
 	wantInOrder(t, files["docs/images/growth-topics.svg"], "<svg", "CPU per message by topics", "Java 5.3.3", "10k")
-	for name := range repository {
-		wantInOrder(t, files[name], "before\n"+beginMarker, " 302 msg/s ", "| 102 msg/s | 2.96× (", endMarker+"after\n")
-		if strings.Contains(files[name], "stale") {
-			t.Errorf("%s keeps its old table", name)
-		}
+	if strings.Contains(files[benchmarksPage], "stale") {
+		t.Error("the page keeps an old part")
 	}
 	page.Data = []byte("no markers\n")
 	if _, err := data.generate(repository, all); err == nil {

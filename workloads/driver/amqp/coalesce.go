@@ -8,7 +8,7 @@ import (
 // maxPending is the number of unwritten bytes at which Write blocks.
 const maxPending = 64 << 10
 
-// coalescingConn sends the frames that arrive during one system call together in the next, as the other drivers do.
+// coalescingConn sends the frames that arrive during one system call together in the next, as the driver wire does.
 // No frame waits for more. By itself, the client makes one call for each frame and waits for it, which limits its rate.
 type coalescingConn struct {
 	net.Conn

@@ -22,6 +22,7 @@ const (
 	minTimeout     = 100 * time.Millisecond // of the client
 	maxBatchBytes  = 1_000_000              // within the brokers' default limit
 	recordOverhead = 64 << 10               // room for the key and the headers
+	batchLinger    = time.Second            // see endsLinger
 	maxRequests    = 5                      // Java: max.in.flight.requests.per.connection
 )
 
@@ -29,11 +30,12 @@ var workloadCodecs = map[workloads.Compression]string{workloads.Zlib: "gzip", wo
 
 // producer has up to maxRequests in flight to each broker. The next request takes all messages that have arrived meanwhile.
 type producer struct {
-	cfg     driver.ProducerConfig
-	client  *kgo.Client
-	retries bool
-	topics  []roundRobin // by Message.TopicIndex
-	writes  atomic.Int64 // produce requests so far
+	cfg        driver.ProducerConfig
+	client     *kgo.Client
+	retries    bool
+	endsLinger bool         // see config.endsLinger
+	topics     []roundRobin // by Message.TopicIndex
+	writes     atomic.Int64 // produce requests so far
 }
 
 type roundRobin struct {
@@ -63,7 +65,7 @@ func (l *pipeline) recordRefusal(s *send) bool {
 func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (_ driver.Producer, err error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout)
 	topics := cfg.Topics()
-	p := &producer{cfg: cfg, retries: d.retries > 0, topics: make([]roundRobin, len(topics))}
+	p := &producer{cfg: cfg, retries: d.retries > 0, endsLinger: d.endsLinger(&cfg), topics: make([]roundRobin, len(topics))}
 	if p.client, err = d.newClient(append(d.producerOptions(&cfg), kgo.WithHooks(p))...); err != nil {
 		return nil, err
 	}
@@ -80,10 +82,18 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (_ 
 	return p, nil
 }
 
+// endsLinger reports whether the producer makes the client linger, and ends the wait itself after the last message of each batch.
+// Without a linger, the client would send the first messages of a batch while it is still being given the others.
+func (c *config) endsLinger(cfg *driver.ProducerConfig) bool { return cfg.Batches && c.linger == 0 }
+
 func (c *config) producerOptions(cfg *driver.ProducerConfig) []kgo.Opt {
+	linger := c.linger
+	if c.endsLinger(cfg) {
+		linger = batchLinger
+	}
 	options := []kgo.Opt{
 		kgo.ClientID(cmp.Or(cfg.Instance, Name)), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.ProducerLinger(c.linger), kgo.RecordRetries(c.retries),
+		kgo.ProducerLinger(linger), kgo.RecordRetries(c.retries),
 		kgo.ProducerBatchCompression(cmp.Or(codecs[workloadCodecs[cfg.Compression]], c.codec)),
 		kgo.ProducerBatchMaxBytes(int32(max(maxBatchBytes, cfg.MaxSend+recordOverhead))),
 		kgo.MaxBufferedRecords(1 << 30), // the caller keeps to MaxInFlight
@@ -123,7 +133,7 @@ type send struct {
 	err            error // the first
 }
 
-// Send produces the messages of a batch to one partition, one after the other. The client may split them
+// Send produces the messages of a batch to one partition. While an earlier request is in flight, the client may still split them
 // between two requests; a batch of which only a part is acknowledged has an unknown outcome.
 func (p *producer) Send(m *driver.Message) {
 	s, _ := m.Driver.(*send)
@@ -147,7 +157,17 @@ func (p *producer) Send(m *driver.Message) {
 	for i := range s.records {
 		p.client.Produce(context.Background(), &s.records[i], s.promise)
 	}
+	if p.endsLinger {
+		_ = p.client.Flush(withoutWaiting) // its only error is that of the context
+	}
 }
+
+// withoutWaiting is a context that has ended. With it, Flush starts the requests and returns at once.
+var withoutWaiting = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
 
 func (s *send) add(partition int32, item *driver.Item) {
 	first := len(s.headers)

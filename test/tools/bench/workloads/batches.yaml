@@ -10,3 +10,4 @@ phases:
     duration: ${length}
     arrivals: {a: {closedLoop: 1}, b: {closedLoop: 1}, c: {closedLoop: 1}, d: {closedLoop: 1}}
   drain: {duration: 2m}
+limits: {lateness: 100ms}     # a closed loop has no schedule, so this limits only the pauses of the generator

@@ -2,9 +2,14 @@
 # have one queue for each topic, so every system gets four topics with one queue, one producer and one consumer each.
 vars: {length: 30s}
 topics: {a: {queues: 1}, b: {queues: 1}, c: {queues: 1}, d: {queues: 1}}
-producers:
-  a: {topic: a, size: 1KiB}
-  b: {topic: b, size: 1KiB}
-  c: {topic: c, size: 1KiB}
-  d: {topic: d, size: 1KiB}
-consumers: {a: {topic: a}, b: {topic: b}, c: {topic: c}, d: {topic: d}}
+producers:          # With a key, a message gets an entry in RocketMQ's index, as every message of the official clients does.
+  a: {topic: a, size: 1KiB, keys: {kind: uniform, count: 1000000}}
+  b: {topic: b, size: 1KiB, keys: {kind: uniform, count: 1000000}}
+  c: {topic: c, size: 1KiB, keys: {kind: uniform, count: 1000000}}
+  d: {topic: d, size: 1KiB, keys: {kind: uniform, count: 1000000}}
+consumers:          # pullBatch is also Kafka's number of records per poll, and the prefetch of RabbitMQ and ActiveMQ.
+  a: {topic: a, pullBatch: 256}
+  b: {topic: b, pullBatch: 256}
+  c: {topic: c, pullBatch: 256}
+  d: {topic: d, pullBatch: 256}
+broker: {maxTransferCountOnMessageInMemory: 256}    # RocketMQ's limit of a pull; the other systems ignore this

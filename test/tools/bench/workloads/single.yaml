@@ -9,3 +9,4 @@ phases:
     duration: ${length}
     arrivals: {a: {closedLoop: 64}, b: {closedLoop: 64}, c: {closedLoop: 64}, d: {closedLoop: 64}}
   drain: {duration: 2m}
+limits: {lateness: 100ms}     # a closed loop has no schedule, so this limits only the pauses of the generator

@@ -49,7 +49,7 @@ func startInstance(ctx context.Context, d driver.Driver, s *source, number, n in
 		MaxInFlight: max(1, p.MaxInFlight) + maxUsers(s.layout.Plan, p.Name),
 		Timeout:     p.Timeout, Transaction: p.Transaction.Enabled(), Request: p.Request, OneWay: p.OneWay, Done: i.handleResult,
 		Stagger: random.Stagger(number), DelayLevels: levels, Resend: i.handleResend,
-		MaxSend: p.LargestSend(), Compression: p.Compression, CompressFrom: p.CompressFrom,
+		MaxSend: p.LargestSend(), Compression: p.Compression, CompressFrom: p.CompressFrom, Batches: p.SendsBatches(),
 	})
 	if err != nil {
 		return nil, i18n.Errorf("starting producer %s: %w", i.name, err)
