@@ -127,7 +127,7 @@ func (l lead) String() string {
 func (r result) verdict() string {
 	g, java := r.row.goal, r.leadOver(r.bestJava())
 	switch factor := [...]float64{g.value, g.cpu, 0}[r.metric]; {
-	case factor > 0 && java.rounds > 0:
+	case factor > 0 && java.rounds >= minSamples:
 		return fmt.Sprintf("%g×: %s", factor, metOrMissed(java.Ratio >= factor))
 	case r.metric == valueMetric && g.atMost > 0 && len(r.values(goName)) > 0:
 		return fmt.Sprintf("at most %s: %s", formatNumber(g.atMost, r.unit().digits), metOrMissed(r.median(goName) <= g.atMost))

@@ -36,7 +36,7 @@ func resultsTable(lines []line, further ...metric) compare.Table {
 				continue
 			}
 			title, share := [...]string{l.row.title, "… CPU per message", "… p99"}[m], ""
-			if limit := r.leadOver(limitName); m == valueMetric && limit.rounds > 0 {
+			if limit := r.leadOver(limitName); m == valueMetric && limit.rounds >= minSamples {
 				share = fmt.Sprintf("%.2f", limit.Ratio)
 			}
 			t = append(t, slices.Concat([]string{title}, cells(targets, r.text),

@@ -26,14 +26,15 @@ func wantInOrder(t *testing.T, text string, parts ...string) {
 	}
 }
 
-// Leads and targets refer to the version of Java that is better at that metric, and invalid samples count for nothing.
+// Leads and targets refer to the version of Java that is better at that metric, and need five valid samples.
 func TestResultsTable(t *testing.T) {
 	t.Parallel()
 	invalid := sample{Value: 1, Invalid: true, Note: "late"}
+	fiveOf := func(cpu, v float64) []sample { return samplesOf(cpu, v-2, v-1, v, v+1, 30*v) }
 	lines := []line{
 		{row{title: "send", unit: perSecond, goal: goal{value: 2, cpu: 5}}, map[string][]sample{
-			goName: samplesOf(2, 1200, 90_000, 3000), oldName: samplesOf(3, 2000), limitName: samplesOf(0, 6000),
-			"java-5.3.3": samplesOf(9, 1000), "java-5.5.0": samplesOf(12, 1500),
+			goName: fiveOf(2, 3000), oldName: fiveOf(3, 2000), limitName: fiveOf(0, 6000),
+			"java-5.3.3": fiveOf(9, 1000), "java-5.5.0": fiveOf(12, 1500),
 		}},
 		{row{title: "lateness", unit: millis, goal: goal{value: 2}}, map[string][]sample{
 			goName: append(samplesOf(0, 20), invalid, invalid), "java-5.3.3": samplesOf(0, unbounded), "java-5.5.0": samplesOf(0, 10),
