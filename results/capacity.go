@@ -269,9 +269,12 @@ func (c *Capacity) Save(dir string) error {
 
 // OpenCapacity reads the search in dir. It returns fs.ErrNotExist if there is none, and
 // ErrCapacity if the file is damaged or has another schema.
-func OpenCapacity(dir string) (*Capacity, error) {
+func OpenCapacity(dir string) (*Capacity, error) { return OpenCapacityFS(dirFiles(dir), dir) }
+
+// OpenCapacityFS is OpenCapacity for the files of a directory, which errors call dir.
+func OpenCapacityFS(files fs.FS, dir string) (*Capacity, error) {
 	path := filepath.Join(dir, CapacityFile)
-	body, err := readLimited(dirFiles(""), path, maxRunFile)
+	body, err := readLimited(files, CapacityFile, maxRunFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, i18n.Errorf("%s is not the directory of a capacity search: it has no %s: %w", dir, CapacityFile, err)
 	}

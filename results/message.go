@@ -86,3 +86,15 @@ func (s *CapacityStep) SetReason(m i18n.Message) { s.Reason, s.ReasonCode = stor
 
 // Message returns Reason, with its code if it has one.
 func (s *CapacityStep) Message() i18n.Message { return withCode(s.Reason, s.ReasonCode) }
+
+// lighterDrivers has, for each driver on an official client, the driver that speaks the same protocol with less CPU time.
+var lighterDrivers = map[string]string{"client-go": "wire", "client-grpc": "grpc"}
+
+// WithLighterDriver extends the advice for an overloaded generator by a driver that needs less CPU time than the run's
+// own, if there is one.
+func WithLighterDriver(advice i18n.Message, driver string) i18n.Message {
+	if lighter, ok := lighterDrivers[driver]; ok {
+		return i18n.Coded("advice.lighterDriver", "%s; --driver %s needs less CPU than %s", advice, lighter, driver)
+	}
+	return advice
+}

@@ -297,6 +297,10 @@ type Point struct {
 	Ledger  map[string]int64 `json:"ledger,omitempty"`  // since the start; see Snapshot.LedgerCounts
 	Errors  map[string]int64 `json:"errors,omitempty"`  // of sends since the start, by name
 
+	// Thresholds has the workload's own thresholds with their values so far, but only every few seconds. One that has no value
+	// yet is Open. Only Run.Thresholds has their results.
+	Thresholds []Threshold `json:"thresholds,omitempty"`
+
 	// Generators has each generator of a distributed run, or nil if it was not measured. Nodes has their sum.
 	Generators []*NodePoint `json:"generators,omitempty"`
 

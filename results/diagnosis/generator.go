@@ -21,7 +21,7 @@ func (p *phaseEvidence) generatorFindings() (all []candidate) {
 	add := func(delay float64, what, evidence, next i18n.Message) {
 		all = append(all, candidate{newFinding(results.CauseGenerator, results.GeneratorNode, what, evidence, next), delay * float64(p.sends.Planned)})
 	}
-	more := i18n.Sprintf("give it more CPU, use several generators (--generators), or for RocketMQ use --driver wire (or grpc)")
+	more := results.WithLighterDriver(i18n.Sprintf("give it more CPU, or use several generators (--generators)"), p.run.Driver)
 	if late := p.pacerLateness(); late >= minDelay {
 		add(late, i18n.Sprintf("rmqbench could not keep its schedule"),
 			i18n.Sprintf("messages left %s late on average, of %s in all", i18n.Micros(late), i18n.Micros(p.sends.Latency.Mean)), more)

@@ -264,6 +264,14 @@ func (m Message) WithProblem(problem Message) Message {
 	return problem
 }
 
+// EditAdvice returns m with what edit makes of its advice, or m itself if it has none.
+func (m Message) EditAdvice(edit func(advice Message) Message) Message {
+	if m.Code == "advice" && len(m.Args) > 1 {
+		return Coded("advice", "%s: %s", m.Args[0], edit(m.Args[1]))
+	}
+	return m
+}
+
 // codedMessage is Message without its JSON methods.
 type codedMessage Message
 

@@ -96,7 +96,7 @@ func gcPauseReason(p sysmon.GCPauses, span, limit time.Duration) i18n.Message {
 	return i18n.Coded("generator.gcPause",
 		"garbage collection paused the generator for up to %s (limit %s; %d collections, %.2f%% of the time)",
 		formatTime(p.Longest), formatTime(limit), p.Cycles, 100*min(1, p.Paused.Seconds()/span.Seconds())).
-		Advise("advice.gc", "give it more memory (GOGC), lower the rate, or for RocketMQ use --driver wire (or grpc)")
+		Advise("advice.gc", "give it more memory (GOGC), or lower the rate")
 }
 
 func saturationReason(u *sysmon.CPUUsage) i18n.Message {

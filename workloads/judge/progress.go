@@ -52,6 +52,31 @@ func (j *Judge) AddLedger(l results.Ledger) {
 	j.interim = l
 }
 
+// HasRunningValue reports whether SoFar needs the open window of a threshold. Missing deliveries, and the metrics that
+// are computed at the end, have no value before then.
+func HasRunningValue(t workloads.Threshold) bool {
+	missing := t.Metric == "errorRate" && (t.Op == results.OpReceive || t.Op == results.OpDelivery)
+	return t.Op != "" && !t.Default && !t.ServiceTime && !missing && !t.Def().Has(results.AtEnd)
+}
+
+// SoFar returns the workload's own thresholds with their values up to now, for display. It has no effect on the verdict.
+// counts are those of results.Snapshot.LedgerCounts, and open is as for Abort.
+func (j *Judge) SoFar(counts map[string]int64, open func(threshold int) *Window) (all []results.Threshold) {
+	for i, t := range j.plan.Thresholds {
+		n, counted := counts[t.Metric]
+		switch {
+		case t.Default:
+		case HasRunningValue(t):
+			all = append(all, j.windows[i].soFar(open(i)))
+		case counted && t.Op == "" && t.Group == "" && t.Def().Scope == results.OfLedger && !t.Def().Has(results.Volume):
+			all = append(all, results.Threshold{Expression: t.Text, Passed: t.Holds(float64(n))}.WithActual(FormatValue(t, float64(n))))
+		default:
+			all = append(all, Unproven(t.Text, i18n.Coded("actual.atEnd", "at the end")))
+		}
+	}
+	return all
+}
+
 // Abort says why a run ends early. The zero value means that it does not.
 type Abort struct {
 	Reason    i18n.Message

@@ -16,6 +16,7 @@ import (
 
 // Evidence is what the verdict depends on besides a Case.
 type Evidence struct {
+	Driver      string // name of the run's driver
 	Abort       Abort
 	Stopped     time.Duration // when the drain ended, or the run was aborted
 	WriteErr    error         // why results could not be written
@@ -51,7 +52,7 @@ func (j *Judge) Conclude(c *Case, e *Evidence) {
 	c.Run.Thresholds = j.thresholds(r)
 	add := func(status results.Status, reasons ...i18n.Message) {
 		for _, reason := range slices.DeleteFunc(reasons, i18n.Message.IsZero) {
-			if v.AddReasons(reason); status.WorseThan(v.Status) {
+			if v.AddReasons(adviseDriver(reason, e.Driver)); status.WorseThan(v.Status) {
 				v.Status = status
 			}
 		}
@@ -72,6 +73,16 @@ func (j *Judge) Conclude(c *Case, e *Evidence) {
 		r.timingNotes(), r.notes(!rejected.IsZero()))...)
 	add(results.Valid, excused)
 	c.Run.Verdict = v
+}
+
+// adviseDriver adds a change of driver to the advice for an overloaded generator. It leaves other reasons as they are.
+func adviseDriver(reason i18n.Message, driverName string) i18n.Message {
+	return reason.EditAdvice(func(advice i18n.Message) i18n.Message {
+		if advice.Code != "advice.generator" && advice.Code != "advice.gc" {
+			return advice
+		}
+		return results.WithLighterDriver(advice, driverName)
+	})
 }
 
 // thresholds evaluates all thresholds of the plan.
@@ -220,7 +231,7 @@ func tooLate(l results.Latency, limit time.Duration) i18n.Message {
 			"1%% of the messages were sent more than %s late, 0.1%% more than %s, the worst %s (limit %s)",
 			i18n.Micros(p99), i18n.Micros(*l.P999), i18n.Micros(l.Max), formatTime(limit))
 	}
-	return late.Advise("advice.generator", "lower the rate, give the generator more CPU, or for RocketMQ use --driver wire (or grpc)")
+	return late.Advise("advice.generator", "lower the rate, or give the generator more CPU")
 }
 
 func tooManyDrops(drops, planned int64, limit float64) i18n.Message {

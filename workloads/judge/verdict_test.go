@@ -209,3 +209,19 @@ func TestUnknownFilterIsNoted(t *testing.T) {
 		t.Errorf("notes: %s", notes)
 	}
 }
+
+// Only a run on an official client is advised to change its driver, and only to the one with the same protocol.
+func TestAdviceFitsTheDriver(t *testing.T) {
+	t.Parallel()
+	late := results.LatencyOf(latenessHistogram(999, 11_000, 90_000))
+	for driver, want := range map[string]string{"client-go": "wire", "client-grpc": "grpc", "wire": "", "grpc": "", "kafka": ""} {
+		c := &Case{Plan: &workloads.Plan{Limits: workloads.Limits{LatenessP99: time.Millisecond}}, Run: new(results.Run)}
+		New(c.Plan, 0).Conclude(c, &Evidence{Driver: driver, Generators: []Generator{{Lateness: late}}})
+		reason := c.Run.Verdict.Cause()
+		check(t, driver, reason, "could not keep its schedule", "lower the rate")
+		_, advised, _ := strings.Cut(reason.Text, "--driver ")
+		if got, _, _ := strings.Cut(advised, " "); got != want || strings.Contains(reason.Problem().Text, "--driver") {
+			t.Errorf("%s: %s", driver, reason)
+		}
+	}
+}

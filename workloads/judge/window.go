@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"math"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -64,6 +65,21 @@ func (w *windowResults) failureSoFar(open *Window) i18n.Message {
 	return i18n.Message{}
 }
 
+// soFar returns the threshold with its worst window so far, or else with the window that is open, which may be nil.
+func (w *windowResults) soFar(open *Window) results.Threshold {
+	if w.hasSamples {
+		return results.Threshold{Expression: w.Text, Passed: w.Holds(w.worst)}.WithActual(w.worstText)
+	}
+	if open != nil {
+		if v, ok := open.Value(w.Metric); ok {
+			out := results.Threshold{Expression: w.Text, Passed: w.Holds(v)}.WithActual(open.Format(w.Threshold, v))
+			out.Open = !out.Passed && w.Metric == "count" && w.Holds(math.Inf(1)) // more messages are still to come
+			return out
+		}
+	}
+	return Unproven(w.Text, i18n.Coded("actual.noneYet", "no value yet"))
+}
+
 // explainGeneratorLag returns a reason if a window misses a latency limit that its service times
 // meet, because the generator was late.
 func (w *windowResults) explainGeneratorLag(s *Window) i18n.Message {
@@ -80,7 +96,7 @@ func (w *windowResults) explainGeneratorLag(s *Window) i18n.Message {
 	return i18n.Coded("threshold.generatorLate",
 		"threshold %s failed only because the generator was late, by %s (limit %s); the service time would have met it",
 		w.Text, formatTime(late), formatTime(w.limit)).
-		Advise("advice.generator", "lower the rate, give the generator more CPU, or for RocketMQ use --driver wire (or grpc)")
+		Advise("advice.generator", "lower the rate, or give the generator more CPU")
 }
 
 // result returns the result of the worst window.

@@ -49,7 +49,11 @@ type collector struct {
 	accounting               *accounting.Aggregator
 	judge                    *judge.Judge
 	lastInterim, nextInterim time.Time
+	nextThresholds           time.Duration // when the timeline next gets the thresholds so far
 }
+
+// thresholdsInterval is how often the timeline gets the thresholds so far. They would double the size of every point.
+const thresholdsInterval = 3 * time.Second
 
 func newCollector(generators fleet, c *clock.Run, end *ending, j *judge.Judge, s *samplers, out *output) *collector {
 	return &collector{
@@ -226,6 +230,9 @@ func (c *collector) endInterval(last bool) (results.Snapshot, judge.Interval) {
 	c.accounting.Collect(last, c.judge.AddWindow)
 	c.samplers.live.addObserved(c.accounting.TakeOutageEvents()...)
 	snapshot, ended := c.accounting.EndInterval(c.samplers.take())
+	if now >= c.nextThresholds {
+		snapshot.Point.Thresholds, c.nextThresholds = c.judge.SoFar(snapshot.Point.Ledger, c.accounting.OpenWindow), now+thresholdsInterval
+	}
 	if c.judge.AddInterval(ended); now < c.clock.LoadEnd() && !c.clock.IsStopped() {
 		c.updateInterim()
 		if abort := c.judge.Abort(c.accounting.OpenWindow); !abort.Reason.IsZero() {

@@ -263,7 +263,7 @@ func (co *coordinator) conclude(ctx context.Context) *results.Run {
 	if co.checksDisappeared() {
 		evidence.ReadBackErr = readBackErr
 	}
-	evidence.Abort, evidence.Stopped = co.end.cause(), co.clock.StoppedAt()
+	evidence.Driver, evidence.Abort, evidence.Stopped = co.cfg.DriverName, co.end.cause(), co.clock.StoppedAt()
 	evidence.TargetNotes, evidence.Limitations = co.events.notes, co.clientOnlyNotes()
 	co.collector.judge.Conclude(measured, evidence)
 	return run

@@ -39,6 +39,8 @@ type Config struct {
 	Driver driver.Driver
 	Admin  driver.Admin // may be nil; see there for what a run then does without
 
+	DriverName string // of Driver, for the advice in the verdict; may be empty
+
 	// RunID names the run. It is part of the identity of every message and, with
 	// Isolate, of the names of topics and groups.
 	RunID string

@@ -341,7 +341,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	measured, err := r.generate(ctx, cluster, load.Config{
 		Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Broker: timing, External: r.Profile.Kind == profiles.External,
 		RunID: r.targetRunID(), Isolate: !r.Profile.ClientOnly() && (r.Profile.Kind == profiles.External || r.shared != nil),
-		Proxied: r.Profile.UsesProxy(), DiscardsCommits: r.discardsCommits,
+		DriverName: r.result.Driver, Proxied: r.Profile.UsesProxy(), DiscardsCommits: r.discardsCommits,
 		Namespace: r.Profile.Namespace, ClientOnly: r.Profile.ClientOnly(), Preflight: preflight,
 		SharedGroups: r.sharedGroups(), EarlierRuns: r.Options.History.add(r.targetRunID()), Confirm: r.confirmSending,
 		Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward,

@@ -37,7 +37,7 @@ func (a *Aggregator) newWindows() []*window {
 	var out []*window
 	for _, t := range a.plan.Thresholds {
 		var w *window
-		if (t.Window > 0 || t.AbortOnFail) && t.Op != "" {
+		if (t.Window > 0 || t.AbortOnFail || judge.HasRunningValue(t)) && t.Op != "" {
 			w = a.newWindow(t)
 		}
 		out = append(out, w)

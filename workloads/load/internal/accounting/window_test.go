@@ -1,6 +1,7 @@
 package accounting
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -148,4 +149,27 @@ func TestEarlyDeliveriesCount(t *testing.T) {
 	if s := sumOf(results.OpDelivery, &got); s.Count != 3 {
 		t.Errorf("%d deliveries, want 3", s.Count)
 	}
+}
+
+func TestThresholdsSoFar(t *testing.T) {
+	t.Parallel()
+	w := twoGroups(false,
+		workloads.Threshold{Text: "fast", Op: results.OpSend, Metric: "max", Cmp: "<=", Value: 5000, Unit: "us"},
+		workloads.Threshold{Text: "once", Metric: "duplicated", Cmp: "=="},
+		workloads.Threshold{Text: "all", Metric: "lost", Cmp: "=="},
+		workloads.Threshold{Text: "default", Metric: "corrupt", Cmp: "==", Default: true})
+	want := func(at time.Duration, duplicated int64, want string) {
+		t.Helper()
+		w.end(at, false)
+		got := ""
+		for _, th := range w.judge.SoFar(map[string]int64{"duplicated": duplicated, "corrupt": 0}, w.OpenWindow) {
+			got += fmt.Sprintf("%s %t %t %s; ", th.Expression, th.Passed, th.Open, th.Actual)
+		}
+		if got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+	want(time.Second, 0, "fast false true no value yet; once true false 0; all false true at the end; ")
+	w.windows[0].tally.Record(recorder.SendLatency, time.Millisecond, 1)
+	want(7*time.Second, 2, "fast true false 1 ms; once false false 2; all false true at the end; ")
 }
