@@ -133,6 +133,15 @@ func (g runReport) finish(c *chart.Chart, unit chart.Unit) *chart.Chart {
 	return c.Fit(g.Lang, unit)
 }
 
+// finishRates is finish for a chart of rates. After an outage, clients catch up in a burst, which must not flatten the
+// rest of the run. A reader who zooms in sees the burst in full.
+func (g runReport) finishRates(c *chart.Chart, unit chart.Unit) *chart.Chart {
+	if c = g.finish(c, unit); c != nil && !g.Zoomed && len(g.outages(results.Producers))+len(g.outages(results.Consumers)) > 0 {
+		c.ClipPeaks(g.Lang, unit)
+	}
+	return c
+}
+
 // latencies has the axis that most runs share, unless the reader has chosen a detail. It reaches down to floor.
 func (g runReport) latencies(floor float64) chart.Unit {
 	axis := chart.SharedLatencyScale
@@ -190,21 +199,21 @@ func failed(o results.OpPoint) int64    { return o.Errors }
 
 func (g runReport) rateChart() *chart.Chart {
 	l := g.Lang
-	return g.finish(g.newTimeChart("rate", l.Sprintf("Messages per second, planned and achieved"), chart.Send, nonZero(
+	return g.withConsumerOutages(g.finishRates(g.newTimeChart("rate", l.Sprintf("Messages per second, planned and achieved"), chart.Send, nonZero(
 		chart.Series{Label: l.Sprintf("planned"), Style: chart.Reference, Points: g.RateCurve(timeline.Column.Planned)},
 		g.opSeries(l.Sprintf("acknowledged"), chart.Send, results.OpSend, succeeded),
 		g.opSeries(l.Sprintf("one-way"), chart.Send, results.OpSend, func(o results.OpPoint) int64 { return o.OneWay }),
 		g.opSeries(l.Sprintf("received"), chart.Receive, results.OpReceive, succeeded),
 		g.opSeries(l.Sprintf("failed"), chart.Failure, results.OpSend, failed),
-	)...), chart.Rates)
+	)...), chart.Rates))
 }
 
 func (g runReport) throughputChart() *chart.Chart {
 	l, bytes := g.Lang, func(o results.OpPoint) int64 { return o.Bytes }
-	return g.finish(g.newTimeChart("throughput", l.Sprintf("Throughput of message bodies"), chart.Send, nonZero(
+	return g.withConsumerOutages(g.finishRates(g.newTimeChart("throughput", l.Sprintf("Throughput of message bodies"), chart.Send, nonZero(
 		g.opSeries(l.Sprintf("acknowledged"), chart.Send, results.OpSend, bytes),
 		g.opSeries(l.Sprintf("received"), chart.Receive, results.OpReceive, bytes),
-	)...), chart.ByteRates)
+	)...), chart.ByteRates))
 }
 
 // errorsChart has an axis of its own, on which a few errors show at any rate.
@@ -249,7 +258,7 @@ func (g runReport) brokerCharts() []*chart.Chart {
 		})
 	}
 	return []*chart.Chart{
-		g.finish(g.newTimeChart("broker-rate", l.Sprintf("Acknowledged messages per second, by broker"), chart.Send,
+		g.finishRates(g.newTimeChart("broker-rate", l.Sprintf("Acknowledged messages per second, by broker"), chart.Send,
 			nonZero(rate(succeeded)...)...), chart.Rates),
 		g.finish(g.newTimeChart("broker-latency", title, chart.Send, latency...), chart.Latencies),
 		g.finish(g.newTimeChart("broker-errors", l.Sprintf("Failed sends per second, by broker"), chart.Send,

@@ -178,3 +178,33 @@ func TestLongRunKeepsItsPeak(t *testing.T) {
 		t.Errorf("%d and %d columns, %d samples, %d sent, highest %v, lag %v", len(g.Send), len(g.Columns), samples, sent, top, lag)
 	}
 }
+
+// The burst with which consumers catch up after a failover is named, and does not stretch the axis.
+func TestRateChartOfAFailover(t *testing.T) {
+	t.Parallel()
+	spec := reporttest.Failover()
+	spec.Point = func(p *results.Point) {
+		if p.EndMillis == 30_000 {
+			p.Ops[results.OpReceive] = results.OpPoint{Count: 50_000}
+		}
+	}
+	g := newRunReport(locale.English, spec.Open(t, "burst"))
+	c := g.rateChart()
+	if c.Y.Max < 1600 || c.Y.Max > 5000 {
+		t.Errorf("the axis ends at %v, and the plan at 1,600/s", c.Y.Max)
+	}
+	wantAll(t, string(c.SVG(chart.Wide, c.Name, true)), "received above the axis, up to 50,000/s", "consumer outage 15.2 s", "producer outage")
+	if g.Zoomed = true; g.rateChart().Y.Max < 50_000 {
+		t.Error("zooming does not show the burst")
+	}
+}
+
+func TestOutageOfTwoFaultsIsShadedOnce(t *testing.T) {
+	t.Parallel()
+	g := newRunReport(locale.English, reporttest.Failover().Open(t, "failover"))
+	run := results.Run{Faults: []results.Fault{g.Run.Faults[0], g.Run.Faults[0]}, Outages: g.Run.Outages}
+	g.Record = &results.Record{Run: run}
+	if all := g.outages(results.Consumers); len(all) != 1 {
+		t.Errorf("the outages are %v", all)
+	}
+}

@@ -21,6 +21,7 @@ const (
 	QuestionBacklog     Question = "backlog"     // how fast a backlog was drained
 	QuestionOrder       Question = "order"       // whether messages kept their order
 	QuestionThroughput  Question = "throughput"  // how much a closed loop achieved
+	QuestionLateness    Question = "lateness"    // how late delayed messages were delivered
 	QuestionLatency     Question = "latency"     // how long sends took in the busiest phase
 	QuestionConsumption Question = "consumption" // how fast a run without producers received
 )
@@ -62,7 +63,10 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	add(outage && !failure && len(run.Faults) > 0, outageConclusion)
 	add(closed, throughputConclusion)
 	add(backlog != nil && !stopped, backlogConclusion)
+	delayed, immediate := hasSamples(run, results.OpDelivery), hasSamples(run, results.OpReceive)
+	add(delayed && !immediate, latenessConclusion)
 	add(!closed && !run.Ledger.ConsumesOnly, latencyConclusion)
+	add(delayed && immediate, latenessConclusion)
 	add(run.Ledger.ConsumesOnly, consumptionConclusion)
 	add(outage && !failure && len(run.Faults) == 0, outageConclusion)
 	return all
@@ -238,6 +242,42 @@ func latencyConclusion(l locale.Language, run *results.Run) Conclusion {
 	a := Conclusion{Question: QuestionLatency, Value: math.Inf(1), Headlines: []Headline{latency, rate}}
 	if o != nil && o.Latency.P99 != nil {
 		a.Value = float64(*o.Latency.P99)
+	}
+	return a
+}
+
+// hasSamples reports whether an operation has a latency in any phase.
+func hasSamples(run *results.Run, operation string) bool {
+	return slices.ContainsFunc(run.Phases, func(p results.Phase) bool {
+		o := present.Operation(p, operation)
+		return o != nil && o.Latency.Count > 0
+	})
+}
+
+// latenessConclusion describes the phase that sent the most delayed messages. The warm-up counts only if no other phase sent any.
+func latenessConclusion(l locale.Language, run *results.Run) Conclusion {
+	var phase results.Phase
+	late := &results.Latency{}
+	for _, p := range run.Phases {
+		o := present.Operation(p, results.OpDelivery)
+		if o == nil || o.Latency.Count == 0 {
+			continue
+		}
+		if late.Count == 0 || !p.Warmup && (phase.Warmup || o.Latency.Count > late.Count) {
+			phase, late = p, &o.Latency
+		}
+	}
+	text := func(statistic string) string { return present.Latency(l, results.OpDelivery, late, statistic).Text }
+	a := Conclusion{Question: QuestionLateness, Value: math.Inf(1), Headlines: []Headline{{
+		Label: l.Sprintf("p99 delivery lateness"), Value: text("p99"), Bad: late.AmongFailures("p99"),
+		Note: l.Sprintf("after the due time, in %s; p50 %s, max %s", locale.Clean(phase.Name), text("p50"), text("max")),
+	}}}
+	if v, ok := late.Value("p99"); ok {
+		a.Value = v
+	}
+	if p, o := present.BusiestPhase(run); o != nil && !hasSamples(run, results.OpReceive) {
+		_, rate := sendHeadlines(l, p, o)
+		a.Headlines = append(a.Headlines, rate)
 	}
 	return a
 }

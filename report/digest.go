@@ -89,7 +89,13 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 	if run.Ledger.ConsumesOnly {
 		return consumptionRows(l, run)
 	}
-	t := &doc.Table{TextColumns: 1, Head: l.Headings("Phase", "Acked/s", "MB/s", "Errors", "Send p50", "p95", "p99", "E2E p99")}
+	t := &doc.Table{TextColumns: 1, Head: l.Headings("Phase", "Acked/s", "MB/s", "Errors", "Send p50", "p95", "p99")}
+	arrivals := arrivalOperations(run)
+	for _, op := range arrivals {
+		t.Head = append(t.Head, map[string]string{
+			results.OpReceive: l.Sprintf("E2E p99"), results.OpDelivery: l.Sprintf("Late p99"), results.OpReply: l.Sprintf("Reply p99"),
+		}[op])
+	}
 	latency := func(o *results.Operation, name string) doc.Cell {
 		switch {
 		case o == nil:
@@ -101,12 +107,26 @@ func phaseRows(l locale.Language, run *results.Run) *doc.Table {
 	}
 	for _, p := range run.Phases {
 		if o := present.Operation(p, results.OpSend); o != nil {
-			t.AddIf(o.Failures() > 0, tty.TruncateMiddle(locale.Clean(p.Name), 14), ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytes(o),
-				doc.Count(o.Failures()),
-				latency(o, "p50"), latency(o, "p95"), latency(o, "p99"), latency(present.Operation(p, results.OpReceive), "p99"))
+			row := []any{tty.TruncateMiddle(locale.Clean(p.Name), 14), ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytes(o),
+				doc.Count(o.Failures()), latency(o, "p50"), latency(o, "p95"), latency(o, "p99")}
+			for _, op := range arrivals {
+				row = append(row, latency(present.Operation(p, op), "p99"))
+			}
+			t.AddIf(o.Failures() > 0, row...)
 		}
 	}
 	return t
+}
+
+// arrivalOperations returns the operations that time the arrival of a run's messages. It returns one or two, because a
+// terminal has no room for more columns.
+func arrivalOperations(run *results.Run) []string {
+	all := slices.DeleteFunc([]string{results.OpReceive, results.OpDelivery, results.OpReply},
+		func(op string) bool { return !hasSamples(run, op) })
+	if len(all) == 0 {
+		return []string{results.OpReceive}
+	}
+	return all[:min(len(all), 2)]
 }
 
 // faultRows has a row for each fault that labels no outage, unless the headlines say all about the only one.
@@ -153,8 +173,15 @@ func ledgerLines(rec *results.Record, o tty.Options) []string {
 	sends := strings.Join(counts("sent", "acked", "failed", "unknown", "rolledBack"), " · ")
 	deliveries := strings.Join(append(parts, counts("lost", "duplicated", "foreign")...), " · ")
 	lines := []string{l.Sprintf("Ledger: %s", strings.TrimPrefix(sends+" · "+deliveries, " · "))}
-	if tty.Width(lines[0]) > o.Columns() {
-		lines = append(tty.Wrap(l.Sprintf("Ledger: %s", sends), o.Columns()), tty.Wrap(l.Sprintf("Deliveries: %s", deliveries), o.Columns())...)
+	second := l.Sprintf("Deliveries: %s", deliveries)
+	copied := len(sum.Groups) > 1 || known && sum.Groups[0].Expected > sum.Sent
+	if len(sum.Groups) > 1 { // each group gets its own copy, so more can be received than was sent
+		second = l.Sprintf("Deliveries, summed over %d groups: %s", len(sum.Groups), deliveries)
+	} else if copied { // only a broadcast makes one group expect more than was sent
+		second = l.Sprintf("Deliveries, summed over the group's members: %s", deliveries)
+	}
+	if copied || tty.Width(lines[0]) > o.Columns() {
+		lines = append(tty.Wrap(l.Sprintf("Ledger: %s", sends), o.Columns()), tty.Wrap(second, o.Columns())...)
 	}
 	for i := 0; i < len(lines) && len(rec.Run.Violations()) > 0; i++ {
 		lines[i] = o.Paint(tty.Bad, lines[i])

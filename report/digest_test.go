@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
 	"rmqbench/report/tty"
 	"rmqbench/results"
@@ -248,4 +249,40 @@ func TestMissingValuesHaveTheirOwnReason(t *testing.T) {
 	rec.Run.Thresholds = []results.Threshold{{Expression: "outage.max <= 1s", Actual: "an outage that did not end"}}
 	wantAll(t, Summary(rec, tty.Options{}), "<= 1s an outage that did not end")
 	wantAll(t, fmt.Sprint(endToEndSection(locale.English, rec).Tables[1].Rows), "not received")
+}
+
+func TestSummaryExplainsCopiesOfMessages(t *testing.T) {
+	t.Parallel()
+	rec := sale(1)
+	sum := &rec.Run.Ledger
+	sum.Received, sum.Groups = 1200, append(sum.Groups, results.GroupLedger{Expected: 200, Received: 200, Unordered: true})
+	wantAll(t, Summary(rec, tty.Options{Width: 200}), "Deliveries, summed over 2 groups: expected 1,200 · received 1,200")
+	sum.Received, sum.Groups = 3000, []results.GroupLedger{{Expected: 3000, Received: 3000, Unordered: true}}
+	wantAll(t, Summary(rec, tty.Options{}), "summed over the group's members: expected 3,000")
+}
+
+func TestSummaryShowsLatenessAndReplies(t *testing.T) {
+	t.Parallel()
+	late := results.Operation{Name: results.OpDelivery, Count: 1000,
+		Latency: results.Latency{Count: 1000, P50: new(int64(400_000)), P99: new(int64(980_000)), Max: 990_000}}
+	rec := sale(1)
+	phase := &rec.Run.Phases[0]
+	phase.Operations = append(phase.Operations, late)
+	wantAll(t, Summary(rec, tty.Options{}), "p99 send latency 990 µs", "p99 delivery lateness 980 ms", "E2E p99 Late p99")
+	phase.Operations = []results.Operation{phase.Operations[0], late}
+	wantAll(t, Summary(rec, tty.Options{}), "p99 delivery lateness 980 ms", "p50 400 ms, max 990 ms", "Acknowledged rate", "p99 Late p99")
+	phase.Operations[1].Name = results.OpReply
+	wantAll(t, Summary(rec, tty.Options{}), "p99 Reply p99", "990 µs 980 ms")
+}
+
+func TestVerdictIsShownInFull(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("a long sentence ", 24) + "ends here"
+	v := &doc.Document{Verdict: "Too few runs", Sentence: long, Reasons: []string{"one", "two", "three"}}
+	d := doc.NewDigest(v, tty.Options{})
+	d.Notes(doc.Essential, doc.Detail, long+" too")
+	wantAll(t, d.End(), long+" ·", "ends here too")
+	if open := v.OpenReasons(); len(open) != 3 {
+		t.Errorf("a page folds a single reason: %q", open)
+	}
 }

@@ -120,11 +120,14 @@ func ledgerLabel(l locale.Language, metric string) string {
 }
 
 // LedgerSoFar returns the counts of a run in progress (results.Point.Ledger) as a table, without violations that
-// have not happened.
-func LedgerSoFar(l locale.Language, counts map[string]int64) doc.Table {
+// have not happened. groups is the number of consumer groups.
+func LedgerSoFar(l locale.Language, counts map[string]int64, groups int) doc.Table {
 	t := doc.Table{Caption: l.Sprintf("Ledger"), TextColumns: 1, Head: l.Headings("", "Messages")}
 	for _, r := range append(ledgerRows(l), ledgerRow{name: l.Sprintf("Not received yet"), metric: "outstanding"}) {
 		if n, ok := counts[r.metric]; ok && (n > 0 || !r.violation) {
+			if r.metric == "received" && groups > 1 {
+				r.name = l.Sprintf("Received by %d groups", groups)
+			}
 			t.AddIf(r.violation, r.name, doc.Count(n))
 		}
 	}

@@ -41,7 +41,12 @@ func (g runReport) outages(who string) (all []outage) {
 			if end := f.Step(lastStepOf[who]); end != nil {
 				from += end.AfterMicros/1000 - length
 			}
-			all = append(all, outage{seconds(from), math.NaN(), seconds(from + length), slices.Contains(f.Open, gapOf[who])})
+			contains := func(o results.Outage) bool { // an outage that outlasts a fault is labelled with the next one
+				return o.Clients == who && o.Broker == f.Broker && o.AtMillis <= from+length/2 && from+length/2 <= o.EndMillis()
+			}
+			if !slices.ContainsFunc(g.Run.Outages, contains) {
+				all = append(all, outage{seconds(from), math.NaN(), seconds(from + length), slices.Contains(f.Open, gapOf[who])})
+			}
 		}
 	}
 	return slices.DeleteFunc(all, func(o outage) bool { return o.to <= g.From || o.from >= g.End })
@@ -103,6 +108,26 @@ func (g runReport) liveEvents(yield func(results.LiveEvent) bool) {
 			}
 		}
 	}
+}
+
+// withConsumerOutages adds the consumers' outages to a fitted chart of both sends and deliveries, which may be nil. They
+// are a strip along the top of the plot, because the producers' outages fill its height at nearly the same times.
+func (g runReport) withConsumerOutages(c *chart.Chart) *chart.Chart {
+	if c == nil {
+		return nil
+	}
+	whole := g.outages(results.Consumers)
+	for i := range whole {
+		whole[i].split = math.NaN() // the strip is too thin for the shares, which the charts of deliveries show
+	}
+	for _, s := range g.outageShades(results.Consumers, whole) {
+		s.Style, s.Opacity = chart.Receive, 0.45
+		for i := range s.Boxes {
+			s.Boxes[i].Low, s.Boxes[i].High = 0.92*c.Y.Max, c.Y.Max
+		}
+		c.Shades = append(c.Shades, s)
+	}
+	return c
 }
 
 // outageShades returns the bands of the outages. Each label has the sum of its bands.

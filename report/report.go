@@ -92,6 +92,7 @@ var leads = map[Question]struct {
 	QuestionBacklog:    {[]string{"backlog"}, []string{"catch-up"}},
 	QuestionOrder:      {[]string{"order", "rate"}, []string{"ledger"}},
 	QuestionThroughput: {[]string{"rate"}, []string{"phases"}},
+	QuestionLateness:   {[]string{"delivery"}, []string{"delivery"}},
 	QuestionLatency:    {[]string{"latency"}, []string{"phases"}},
 }
 

@@ -173,8 +173,12 @@ func TestOutagesAreBands(t *testing.T) {
 		if strings.Contains(c.Name, "end-to-end") || c.Name == "lag" {
 			want = "[{consumer outage: cluster 431 ms [24 24.431]} {client 14.8 s [24.431 39.213]}]"
 		}
+		count := 2
+		if c.Name == "rate" {
+			want, count = strings.TrimSuffix(want, "]")+" {consumer outage 15.2 s [24 39.213]}]", 3
+		}
 		var got []string
-		for _, s := range c.Shades[len(c.Shades)-2:] {
+		for _, s := range c.Shades[len(c.Shades)-count:] {
 			got = append(got, fmt.Sprintf("{%s [%.5g %.5g]}", s.Label, s.Boxes[0].From, s.Boxes[0].To))
 		}
 		if fmt.Sprint(got) != want || fmt.Sprint(c.Markers) != "[{kill master of broker-a 24} {broker-a-1 back 34}]" {

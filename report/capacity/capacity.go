@@ -5,6 +5,7 @@ package capacity
 
 import (
 	"cmp"
+	"io"
 	"maps"
 	"math"
 	"slices"
@@ -56,6 +57,17 @@ func Markdown(c *results.Capacity, l locale.Language) string {
 // Save writes the HTML page and the chart of a capacity search into dir. It returns the path of the page.
 func Save(c *results.Capacity, dir string, l locale.Language) (string, error) {
 	return doc.SavePage(dir, newDocument(l, c), c.Tool, chart.NonNil([]*chart.Chart{latencyChart(l, c)}))
+}
+
+// HTML writes the page of a capacity search.
+func HTML(w io.Writer, c *results.Capacity, l locale.Language) error {
+	return doc.WritePage(w, newDocument(l, c), c.Tool, chart.NonNil([]*chart.Chart{latencyChart(l, c)}))
+}
+
+// Conclusion returns how a search ended, for a list: as a colour, as a word, and with its highest rate.
+func Conclusion(c *results.Capacity, l locale.Language) (status results.Status, word string, highest doc.Headline) {
+	status, _, word, _ = verdict(l, c)
+	return status, word, headlines(l, c)[0]
 }
 
 func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
@@ -278,7 +290,7 @@ func latencyCurve(c *results.Capacity) []rateLatency {
 	return all
 }
 
-// latencyChart draws rate against latency, with the latency limit and the rate that was
+// latencyChart draws rate against latency, with the outcome of each run, the latency limit and the rate that was
 // found. It returns nil if nothing was measured.
 func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 	curve := latencyCurve(c)
@@ -300,8 +312,11 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 	for _, kind := range []struct {
 		outcome, label string
 		style          int
-	}{{stepMissed, l.Sprintf("thresholds missed"), chart.Failure}, {stepInvalid, l.Sprintf("invalid"), chart.Invalid}} {
-		dots := chart.Series{Label: kind.label, Style: kind.style, Dots: true}
+	}{
+		{stepMet, l.Sprintf("thresholds met"), chart.Met}, {stepMissed, l.Sprintf("thresholds missed"), chart.Failure},
+		{stepInvalid, l.Sprintf("invalid"), chart.Invalid},
+	} {
+		dots := chart.Series{Label: kind.label, Style: kind.style, Dots: true, Large: true}
 		for _, s := range c.Steps {
 			if v, ok := of.Of(&s).Value(of.Metric); ok && !math.IsInf(v, 1) && s.Outcome == kind.outcome {
 				dots.Points = append(dots.Points, plotter.XY{X: s.Rate, Y: max(1, v)})
@@ -322,6 +337,8 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 	}
 	if c.Result.Rate > 0 {
 		ch.Markers = []chart.Marker{{At: c.Result.Rate, Label: l.Sprintf("highest rate %s", locale.Rate(c.Result.Rate))}}
+		ch.Shades = []chart.Shade{{Label: l.Sprintf("rates that meet the thresholds"), Style: chart.Met, Opacity: 0.12,
+			Boxes: []chart.Box{{From: from, To: c.Result.Rate}}}}
 	}
 	ch.X = func(ticks int) chart.Scale { return chart.RateScale(from, to, ticks) }
 	ch.Y = chart.LatencyScale(chart.Range(ch.Series))

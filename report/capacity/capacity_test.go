@@ -163,3 +163,17 @@ func TestLimitedByConsumers(t *testing.T) {
 
 // Text returns the whole document, of which Summary shows a part.
 func Text(c *results.Capacity, o tty.Options) string { return newDocument(o.Lang, c).Text(o, nil) }
+
+func TestChartShowsWhatWasMet(t *testing.T) {
+	t.Parallel()
+	ch := latencyChart(locale.English, sampleSearch())
+	met := 0
+	for _, s := range ch.Series {
+		if s.Label == "thresholds met" {
+			met = len(s.Points)
+		}
+	}
+	if met != 5 || len(ch.Shades) != 1 || ch.Shades[0].Boxes[0].To != 38_400 {
+		t.Errorf("%d runs are marked as met, and the shades are %v", met, ch.Shades)
+	}
+}

@@ -790,3 +790,20 @@ func TestSystems(t *testing.T) {
 		}
 	}
 }
+
+func TestMatrixHasMeanAndMax(t *testing.T) {
+	t.Parallel()
+	c, err := New(matrixRuns(t), Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	summary := c.Summary(tty.Options{}, "")
+	if !strings.Contains(strings.Join(strings.Fields(summary), " "), "Send latency in rush Mean p50 p99 Max") {
+		t.Errorf("the summary lacks them:\n%s", summary)
+	}
+	for _, name := range []string{"(rush.send.mean), by", "(rush.send.max), by"} {
+		if !strings.Contains(c.Markdown(), name) {
+			t.Errorf("no matrix has %q", name)
+		}
+	}
+}

@@ -30,10 +30,10 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 	d := doc.NewDigest(v, o)
 	d.Headlines(v.Headlines, 1)
 	d.Thresholds(v.Thresholds)
-	if len(c.variants) < manyVariants { // more curves hide each other, and their table needs the lines
+	first := v.Sections[0]
+	if len(c.variants) < manyVariants && first.ID != "matrix" { // more curves hide each other, and their tables need the lines
 		c.plotPercentiles(d)
 	}
-	first := v.Sections[0]
 	if busiest := c.metricsInPhase(c.BusiestPhase(), true); first.ID == "phases" && len(busiest) > 0 {
 		if len(c.variants) >= manyVariants { // each metric is a column
 			busiest = slices.DeleteFunc(busiest, func(m results.Metric) bool {
@@ -45,6 +45,9 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 		d.Table(c.l.Sprintf("Metrics"), &t)
 	} else if len(first.Tables) > 0 {
 		d.Table(first.Title, &first.Tables[0])
+		if first.ID == "matrix" {
+			d.Table(c.l.Sprintf("Variants"), c.sendLatencyTable())
+		}
 	}
 	var worse []string
 	for _, diff := range c.Differences() {
@@ -58,6 +61,25 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 	d.Notes(doc.Failure, doc.Failure, slices.Concat([]string{v.Summary}, worse, c.blockers)...)
 	d.Notes(doc.Essential, doc.Detail, c.warnings...)
 	return d.End(footer...)
+}
+
+// sendLatencyTable has a row for each variant, with its send latencies in the busiest phase. A matrix shows only one of
+// them. It returns nil if there are none.
+func (c *Comparison) sendLatencyTable() *doc.Table {
+	phase := c.BusiestPhase()
+	var metrics []results.Metric
+	head := []string{c.l.Sprintf("Send latency in %s", locale.Clean(phase))}
+	for i, name := range []string{"mean", "p50", "p99", "max"} {
+		if m, ok := findMetric(c.metrics, phase+".send."+name); ok {
+			metrics, head = append(metrics, m), append(head, c.l.Headings("Mean", "p50", "p99", "Max")[i])
+		}
+	}
+	if len(metrics) == 0 {
+		return nil
+	}
+	t := c.mediansTable("", metrics)
+	t.Head = head
+	return &t
 }
 
 // Size of a plot in characters. A column is a tenth of a nine, from p50 to p99.9.

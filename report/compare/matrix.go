@@ -44,7 +44,7 @@ func (c *Comparison) matrixSections() []*doc.Section {
 	busy := c.BusiestPhase()
 	for _, m := range c.metrics {
 		switch {
-		case !c.isShown(m) || !c.worthMatrix(m):
+		case !c.isShown(m) && m.Name != m.Phase+".send.max", !c.worthMatrix(m):
 		case m.Name == head.Name:
 			first.Tables = slices.Insert(first.Tables, 0, c.matrix(m, rows, column))
 		case m.Phase == "" || m.Phase == busy:

@@ -85,7 +85,7 @@ func (g *Gate) verdict() (status results.Status, mark, word, sentence string) {
 	case g.Status == Failed:
 		return results.Invalid, "✗", string(results.ResultFail), g.l.Sprintf("See the problems below.")
 	case g.Status == NotJudged:
-		return results.Incomplete, "…", string(results.ResultInvalid), g.l.Sprintf("These runs cannot show whether there is a regression.")
+		return results.Incomplete, "!", string(results.ResultInvalid), g.l.Sprintf("These runs cannot show whether there is a regression.")
 	case g.Status == Inconclusive:
 		return results.Incomplete, "?", g.l.Sprintf("Inconclusive"), g.l.Sprintf("These runs cannot show whether there is a regression.")
 	case g.base == nil:

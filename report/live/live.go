@@ -356,7 +356,15 @@ func ledgerLine(s results.Snapshot, o tty.Options) string {
 	if l.Unchecked > 0 {
 		line += o.Lang.Sprintf(", not checked %s", locale.Count(l.Unchecked))
 	}
-	return line + o.Lang.Sprintf(", received %s, in flight %s", locale.Count(l.Received), locale.Count(l.Lost))
+	return line + o.Lang.Sprintf(", received %s, in flight %s", formatReceived(s, o.Lang), locale.Count(l.Lost))
+}
+
+// formatReceived returns the deliveries so far. Each consumer group gets its own copy, so they can exceed the sends.
+func formatReceived(s results.Snapshot, l locale.Language) string {
+	if groups := len(s.Point.Lag); groups > 1 {
+		return l.Sprintf("%s by %d groups", locale.Count(s.Ledger.Received), groups)
+	}
+	return locale.Count(s.Ledger.Received)
 }
 
 // plainLine is one line for logs; its order never changes.
@@ -367,7 +375,7 @@ func plainLine(s results.Snapshot, l locale.Language) string {
 		planned = locale.Rate(perSecond(op.Planned, s.Point.SpanMillis))
 	}
 	if s.HasConsumers() {
-		behind, received = lagText(l, s.Point.MaxLag()), locale.Count(s.Ledger.Received)
+		behind, received = lagText(l, s.Point.MaxLag()), formatReceived(s, l)
 	}
 	return l.Sprintf("%s %s (%d/%d) planned %s achieved %s p50 %s p99 %s p99.9 %s errors %s lag %s sent %s acked %s received %s",
 		locale.Clock(s.Elapsed), locale.Clean(s.Phase), s.PhaseIndex+1, s.Phases,

@@ -306,3 +306,12 @@ func TestLiveLatencyWithoutSamples(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestReceivedNamesSeveralGroups(t *testing.T) {
+	t.Parallel()
+	s := snapshot(1)
+	s.Point.Lag = map[string]int64{"a": 0, "b": 0}
+	if line := plainLine(s, locale.English); !strings.HasSuffix(line, " by 2 groups") {
+		t.Error(line)
+	}
+}

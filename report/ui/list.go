@@ -41,6 +41,10 @@ type entry struct {
 	Cells []doc.Cell // by the order of columns
 	Notes []string   // below the cells
 
+	IsSearch bool // the row stands for all runs of a capacity search
+	Steps    int  // the number of those runs
+
+	search  string // ID of the capacity search of which the run is a step, if any
 	stamp   stamp
 	running bool
 	text    string // that the filter searches, in lower case
@@ -57,6 +61,7 @@ type runList struct {
 	Rows                    []*entry
 	Ticked                  map[string]bool
 	Total, Matching, Unread int
+	Search                  string // ID of the capacity search whose steps are listed; empty for the whole directory
 	More                    string // the value of the query's rows that shows more of them, if there are any
 }
 
@@ -71,11 +76,14 @@ func (s *Server) listPage(q *request) (*page, error) {
 	if q.brief {
 		return p, nil
 	}
-	list := runList{Ticked: map[string]bool{}}
+	list := runList{Ticked: map[string]bool{}, Search: q.Get("search")}
 	for _, id := range q.Values["run"] {
 		list.Ticked[id] = true
 	}
 	all, unread, err := s.scan(q.Lang)
+	all = slices.DeleteFunc(all, func(e *entry) bool { // a step in progress stays in view, as the way to its live page
+		return e.search != list.Search && (!e.running || list.Search != "")
+	})
 	list.Total, list.Unread = len(all), unread
 	words := strings.Fields(strings.ToLower(q.Get("q")))
 	all = slices.DeleteFunc(all, func(e *entry) bool {
@@ -136,15 +144,23 @@ func (s *Server) scan(l locale.Language) (all []*entry, unread int, err error) {
 	old, read := s.entries, 0
 	s.entries = maps.Clone(old) // those of the other language stay
 	maps.DeleteFunc(s.entries, func(k entryKey, _ *entry) bool { return k.lang == l })
-	var walk func(id string, depth int)
-	walk = func(id string, depth int) {
+	var walk func(id, search string, depth int)
+	walk = func(id, search string, depth int) {
 		stamp, key := stampOf(root, id), entryKey{id, l}
 		if stamp == noRun {
 			children, err := fs.ReadDir(root.FS(), id)
+			before, isSearch := len(all), depth > 0 && slices.ContainsFunc(children, isCapacityFile)
+			if isSearch {
+				search = id
+			}
 			for _, c := range slices.Backward(children) {
 				if c.IsDir() && depth < maxDepth {
-					walk(path.Join(id, c.Name()), depth+1)
+					walk(path.Join(id, c.Name()), search, depth+1)
 				}
+			}
+			if isSearch {
+				s.entries[key] = s.searchEntry(l, root, id, old[key], all[before:])
+				all = append(all, s.entries[key])
 			}
 			if err == nil { // an unreadable directory is listed, with the reason
 				return
@@ -157,9 +173,10 @@ func (s *Server) scan(l locale.Language) (all []*entry, unread int, err error) {
 		} else if e == nil || e.stamp != stamp || e.running {
 			e, read = s.newEntry(l, id, stamp), read+1
 		}
+		e.search = search
 		all, s.entries[key] = append(all, e), e
 	}
-	walk(".", 0)
+	walk(".", "", 0)
 	return all, unread, nil
 }
 
@@ -168,8 +185,7 @@ func (s *Server) newEntry(l locale.Language, id string, stamp stamp) *entry {
 	e := &entry{ID: files.id, stamp: stamp, running: results.IsRunning(files), Style: doc.StatusWarning,
 		Cells: make([]doc.Cell, len(columns)), Notes: make([]string, len(columns))}
 	if run, err := results.ReadRun(files, files.id); err != nil {
-		e.Cells[0], e.Cells[1], e.Notes[3] = doc.Plain(l.Sprintf("Damaged")), doc.Plain(locale.Clean(e.ID)), errorText(l, err)
-		e.Cells[4] = timeCell(time.Unix(0, max(stamp[0].modified, stamp[1].modified)))
+		e.describeDamage(l, err)
 	} else {
 		if e.describe(l, &run); !e.running {
 			e.Notes[3] = strings.TrimSpace(l.Paragraph(s.damage(l, id, &run), e.Notes[3]))
@@ -177,6 +193,11 @@ func (s *Server) newEntry(l locale.Language, id string, stamp stamp) *entry {
 	}
 	e.text = strings.ToLower(fmt.Sprint(e.Cells, e.Notes))
 	return e
+}
+
+func (e *entry) describeDamage(l locale.Language, err error) {
+	e.Cells[0], e.Cells[1], e.Notes[3] = doc.Plain(l.Sprintf("Damaged")), doc.Plain(locale.Clean(e.ID)), errorText(l, err)
+	e.Cells[4] = timeCell(time.Unix(0, max(e.stamp[0].modified, e.stamp[1].modified)))
 }
 
 // damage returns the first problem of a run's timeline and logs, or "". Reading them all would make the list slow,

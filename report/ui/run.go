@@ -24,6 +24,7 @@ type runView struct {
 	Report *doc.Document  // of a finished run
 	State  string         // of a run in progress
 	Tiles  []doc.Headline // its last interval
+	Checks []doc.Table    // its thresholds and its ledger so far, each shown as a line
 	Panels []doc.Table
 	Phases []results.Phase
 	View   *report.View // nil in a brief update
@@ -162,7 +163,25 @@ func (v *runView) describeProgress(l locale.Language, f *results.Follower) {
 		total += p.Errors[name]
 	}
 	tile(l.Sprintf("Errors"), locale.Count(total), l.Sprintf("now %s", rate(send.Errors)), total > 0)
-	v.Panels = append(v.Panels, report.LedgerSoFar(l, p.Ledger), errs)
+	v.Checks = []doc.Table{thresholdsSoFar(l, f.Points), report.LedgerSoFar(l, p.Ledger, len(p.Lag))}
+	v.Panels = append(v.Panels, errs)
+}
+
+// thresholdsSoFar shows the last known state of the workload's thresholds.
+func thresholdsSoFar(l locale.Language, points []results.Point) doc.Table {
+	t := doc.Table{Caption: l.Sprintf("Thresholds so far")}
+	for i := len(points) - 1; i >= 0 && len(t.Rows) == 0; i-- {
+		for _, th := range points[i].Thresholds {
+			mark := "✗"
+			if th.Passed {
+				mark = "✓"
+			} else if th.Open {
+				mark = "…"
+			}
+			t.AddIf(!th.Passed && !th.Open, mark+" "+locale.Clean(th.Expression)+" ·", l.Message(th.Message()))
+		}
+	}
+	return t
 }
 
 // maxEvents is how many of the latest events are shown.

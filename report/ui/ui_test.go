@@ -386,3 +386,41 @@ func TestListShowsTheDamageThatAPageFound(t *testing.T) {
 	get(t, s, "run?lang=zh&id=bad-"+results.TimelineFile, 200)
 	get(t, s, "", 200, "of the timeline is unreadable", "send.hlog could not be read to its end")
 }
+
+func TestCapacitySearchHasOneRow(t *testing.T) {
+	dir, rec := t.TempDir(), reporttest.Short(t, "go", 1, 1)
+	for _, id := range []string{"a", "search/01", "search/02"} {
+		addRun(t, dir, id, rec)
+	}
+	search := results.Capacity{Schema: results.CapacitySchema, Result: results.CapacityResult{End: "found", Rate: 4000, Missed: 5000}}
+	must(t, search.Save(filepath.Join(dir, "search")))
+	s := listen(t, dir)
+	want := func(s *Server, path, rows string, texts ...string) {
+		t.Helper()
+		if got := listed(get(t, s, path, 200, texts...)); got != rows {
+			t.Errorf("%q lists %q, want %q", path, got, rows)
+		}
+	}
+	want(s, "", "a search", "Highest rate: 4,000/s", "/capacity?id=search", "/?search=search", "show its runs (2)")
+	want(s, "?search=search", "search/02 search/01")
+	want(listen(t, filepath.Join(dir, "search")), "", "02 01")
+	get(t, s, "capacity?id=search", 200, "missed at 5,000/s")
+	get(t, s, "capacity?id=../search", 404)
+	startRun(t, filepath.Join(dir, "search", "03"))
+	want(s, "?q=running", "search/03 search")
+	must(t, os.Truncate(filepath.Join(dir, "search", results.CapacityFile), 10))
+	get(t, s, "", 200, "Damaged", "show its runs (3)")
+}
+
+func TestLivePageBeginsWithThresholdsAndLedger(t *testing.T) {
+	dir := t.TempDir()
+	s, run := listen(t, dir), startRun(t, filepath.Join(dir, "a"))
+	run.add(t, results.Point{Thresholds: []results.Threshold{{Expression: "duplicated == 0", Actual: "17"}}})
+	run.add(t, results.Point{Ledger: map[string]int64{"acked": 1234}})
+	header, _, _ := strings.Cut(get(t, s, "run?id=a", 200), "</header>")
+	for _, want := range []string{"✗ duplicated == 0", ">17<", "Acknowledged<", "1,234"} {
+		if !strings.Contains(header, want) {
+			t.Errorf("the header lacks %q: %s", want, header)
+		}
+	}
+}

@@ -88,6 +88,7 @@ consumers: {fulfilment: {}}
 phases:
   rush: {duration: 10m, arrivals: 200/s, events: [{at: 500ms, fault: {freeze: broker-a, for: 500ms}}]}
   drain: {duration: 10s}
+thresholds: [send.p99 <= 1m]
 `
 
 func TestLiveRun(t *testing.T) {
@@ -101,6 +102,8 @@ func TestLiveRun(t *testing.T) {
 		p.await("/phase rush/.test(%s) && %s", status, end)
 		p.await("%s !== %q && %s !== %q", status, eval[string](p, status), end, eval[string](p, end))
 		p.await("/freeze broker-a/.test(text('#panels')) && /broker-a *master/.test(text('#panels'))")
+		p.await("/Thresholds so far.*send.p99.*Ledger.*Acknowledged/s.test(text('.checks'))")
+		p.expect("all('.checks')[0].getBoundingClientRect().bottom < innerHeight")
 		p.checkLooks()
 		for range 2 { // after a change of width the page connects again
 			p.await("%s !== %q", status, eval[string](p, status))

@@ -35,6 +35,7 @@ type Chart struct {
 	Rows []string // names of rows of bars, instead of a vertical axis
 	Bars []Bar
 
+	peaks  []Series      // dots at the top of the axis, for the values above it; see ClipPeaks
 	stacks [][][]Segment // by panel and row; see AddStacks
 }
 
@@ -162,6 +163,9 @@ func (c *Chart) plot(s Size) *plot.Plot {
 	for _, l := range c.Series {
 		l.addTo(p)
 	}
+	for _, l := range c.peaks {
+		l.addTo(p)
+	}
 	// Adding a line widens the axes, so restore them.
 	p.X.Min, p.X.Max, p.Y.Min, p.Y.Max = x.Min, x.Max, c.Y.Min, c.Y.Max
 	return p
@@ -185,7 +189,7 @@ type LegendEntry struct {
 	Label  string
 	Class  string // of its colour
 	Hidden bool
-	Fixed  bool // a shade, which cannot be hidden
+	Fixed  bool // it is not a series, and cannot be hidden
 
 	drawSample func(area draw.Canvas, x, y, width vg.Length)
 }
@@ -197,11 +201,15 @@ func (e LegendEntry) Sample() template.HTML {
 	return template.HTML(`<svg viewBox="0 -12 24 12" aria-hidden="true">` + canvas.String() + "</svg>")
 }
 
-// Legend returns the labelled series, and then the labelled shades.
+// Legend returns the labelled series, their clipped peaks, the labelled shades, and the mark of rejections.
 func (c *Chart) Legend() (all []LegendEntry) {
 	for _, l := range c.Series {
 		_, ink := appearance(l.Style)
 		all = append(all, LegendEntry{Label: l.Label, Class: ink.class, Hidden: l.Hidden, drawSample: l.drawSample})
+	}
+	for _, l := range c.peaks {
+		_, ink := appearance(l.Style)
+		all = append(all, LegendEntry{Label: l.Label, Class: ink.class, Fixed: true, drawSample: l.drawSample})
 	}
 	for _, s := range c.Shades {
 		_, ink := appearance(s.Style)
@@ -210,11 +218,15 @@ func (c *Chart) Legend() (all []LegendEntry) {
 				s.fill(area, vg.Rectangle{Min: vg.Point{X: x, Y: y - 6}, Max: vg.Point{X: x + width, Y: y + 6}})
 			}})
 	}
+	if len(c.Rejected) > 0 {
+		all = append(all, LegendEntry{Label: c.Rejected[0].Label, Class: inkBad.class, Fixed: true,
+			drawSample: func(area draw.Canvas, x, y, width vg.Length) { area.StrokeLine2(rejectedLine, x, y, x+width, y) }})
+	}
 	return slices.DeleteFunc(all, func(e LegendEntry) bool { return e.Label == "" })
 }
 
 // drawLegend draws the legend in rows across the top of area, and returns the height that it takes. With NoLegend it
-// draws only the shades, whose opacity and hatching a page cannot show.
+// draws only the fixed entries, such as shades, whose opacity and hatching a page cannot show.
 func (c *Chart) drawLegend(area draw.Canvas) vg.Length {
 	entries := slices.DeleteFunc(c.Legend(), func(e LegendEntry) bool { return c.NoLegend && !e.Fixed })
 	if len(entries) == 0 {

@@ -236,3 +236,20 @@ func TestMarkerLabelsAreStacked(t *testing.T) {
 func newTestCanvas(width, height float64) draw.Canvas {
 	return draw.New(vgsvg.New(vg.Length(width), vg.Length(height)))
 }
+
+func TestRejectionsAreNamedInTheLegend(t *testing.T) {
+	t.Parallel()
+	c := Chart{Rejected: []Band{{"rejected", 1, 2}, {"rejected", 3, 4}}}
+	if legend := c.Legend(); len(legend) != 1 || legend[0].Label != "rejected" {
+		t.Errorf("the legend is %v", legend)
+	}
+}
+
+func TestTextKeepsItsWidthInAnyFont(t *testing.T) {
+	t.Parallel()
+	canvas, area := Wide.newCanvas()
+	area.FillText(textStyle(inkText, 10), area.Min, "生产者")
+	if svg := canvas.String(); !strings.Contains(svg, `textLength="30"`) {
+		t.Error(svg)
+	}
+}

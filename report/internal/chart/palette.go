@@ -35,7 +35,7 @@ var (
 	inkWarn   = palette{"warn", "#7A4B00", "#F5C56B"}
 	inkBlue   = palette{"blue", "#0067C4", "#4AA3FF"}
 	inkOrange = palette{"orange", "#A65B00", "#E8890C"}
-	inkPurple = palette{"purple", "#4B1F85", "#DED1F8"}
+	inkPurple = palette{"purple", "#780CC0", "#FC54FC"}
 	inkCyan   = palette{"cyan", "#00758F", "#5ACBFF"}
 	inkPink   = palette{"pink", "#B91E69", "#EC6CC7"}
 	inkOlive  = palette{"olive", "#624E00", "#EBE066"}
@@ -55,6 +55,7 @@ const (
 	Invalid               // a measurement that cannot be relied on
 	Cluster               // the cluster's share of an outage
 	Client                // the client's share
+	Met                   // a measurement that met its thresholds
 	mean
 	p50
 	p95
@@ -69,8 +70,8 @@ var meanings = map[int]struct {
 	line int
 }{
 	Send: {inkBlue, 0}, Service: {inkBlue, 3}, Receive: {inkPurple, 2}, Reference: {inkMuted, 1},
-	Failure: {inkBad, 7}, Invalid: {inkWarn, 6}, Cluster: {inkBad, 0}, Client: {inkWarn, 1},
-	mean: {inkMuted, 6}, p50: {inkCyan, 0}, p95: {inkOlive, 4}, p99: {inkOrange, 1}, p999: {inkPink, 2}, maximum: {inkText, 3},
+	Failure: {inkBad, 7}, Invalid: {inkWarn, 6}, Cluster: {inkBad, 0}, Client: {inkWarn, 1}, Met: {inkCyan, 4},
+	mean: {inkMuted, 6}, p50: {inkBlue, 0}, p95: {inkPurple, 4}, p99: {inkOrange, 1}, p999: {inkPink, 2}, maximum: {inkText, 3},
 }
 
 // StatisticStyle returns the style of "mean", "max" or a percentile such as "p99.9".

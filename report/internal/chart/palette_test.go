@@ -73,6 +73,19 @@ func TestColourBlindReadersCanTellSeriesApart(t *testing.T) {
 		}
 		return math.Hypot(116*d[1], math.Hypot(500*(d[0]-d[1]), 200*(d[1]-d[2])))
 	}
+	// The thin lines of a run's charts cross each other, so they must differ at a glance with normal vision.
+	for _, together := range [][]int{{Send, Receive, Reference, Failure}, {mean, p50, p95, p99, p999}} {
+		for i, one := range together {
+			for _, other := range together[:i] {
+				_, a := appearance(one)
+				_, b := appearance(other)
+				normal := [3][3]float64{{1, 0, 0}, {0, 1, 0}, {0, 0, 1}}
+				if d := min(distance(normal, a.light, b.light), distance(normal, a.dark, b.dark)); d < 34 {
+					t.Errorf("%s and %s are only %.0f apart", a.class, b.class, d)
+				}
+			}
+		}
+	}
 	for _, together := range [][]int{{Send, Receive, Reference, Failure}, {mean, p50, p95, p99, p999, maximum}, {0, 1, 2, 3, 4, 5, 6}} {
 		for i, one := range together {
 			for _, other := range together[:i] {

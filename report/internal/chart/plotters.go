@@ -61,17 +61,16 @@ func (d backdrop) drawGrid(c draw.Canvas, ty transform) {
 	}
 }
 
-// drawRejected underlines the periods in which brokers rejected sends, and labels the first.
+// rejectedLine is the style of the underline of the periods in which brokers rejected sends.
+var rejectedLine = draw.LineStyle{Color: inkBad, Width: 5}
+
+// drawRejected underlines the periods in which brokers rejected sends. Their label is in the legend, because the lines of
+// failed sends would cross it in the plot.
 func (d backdrop) drawRejected(c draw.Canvas, tx transform) {
-	st := textStyle(inkBad, fontTick-1)
-	st.YAlign = draw.YBottom
-	for i, b := range d.Rejected {
+	for _, b := range d.Rejected {
 		left, right := max(c.Min.X, tx(b.From)), min(c.Max.X, tx(b.To))
 		y := c.Min.Y + 2.5
-		c.StrokeLine2(draw.LineStyle{Color: inkBad, Width: 5}, left, y, max(right, left+2), y)
-		if i == 0 {
-			c.FillText(st, vg.Point{X: min(left, c.Max.X-st.Width(b.Label)), Y: y + 4}, b.Label)
-		}
+		c.StrokeLine2(rejectedLine, left, y, max(right, left+2), y)
 	}
 }
 

@@ -20,6 +20,7 @@ type Series struct {
 	Points plotter.XYs
 	Dots   bool   // markers only, no line
 	Rings  bool   // markers around those of other lines
+	Large  bool   // markers that cover those of other lines
 	Hidden bool   // only in the legend; it has no Points
 	Links  []Link // if any, one for each point
 }
@@ -33,6 +34,8 @@ func (l Series) styles() (draw.LineStyle, draw.GlyphStyle) {
 	mark := draw.GlyphStyle{Color: color, Radius: 3, Shape: st.glyph}
 	if l.Rings {
 		mark.Radius = 6
+	} else if l.Large {
+		mark.Radius = 5
 	} else if l.Dots && len(l.Points) > 40 { // they would run together
 		mark.Radius = 1.6
 	}

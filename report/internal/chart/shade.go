@@ -33,6 +33,9 @@ func (s Shade) Plot(c draw.Canvas, p *plot.Plot) {
 		switch {
 		case b.High > b.Low:
 			r.Min.Y, r.Max.Y = max(c.Min.Y, ty(b.Low)), min(c.Max.Y, ty(b.High))
+			if s.Label != "" && r.Max.X < r.Min.X+minBand {
+				r.Max.X = r.Min.X + minBand
+			}
 		case s.Style == Cluster: // widened away from the client's share, which follows it
 			r.Min.X = min(r.Min.X, r.Max.X-minBand)
 		default:

@@ -71,11 +71,14 @@ func (c *svgCanvas) Fill(p vg.Path) {
 	c.WriteString(`" fill="` + c.light + `" class="f-` + c.class + "\"/>\n")
 }
 
+// FillString states the width of the text, so that a wider substitute for a missing font overlaps nothing.
 func (c *svgCanvas) FillString(f font.Face, at vg.Point, text string) {
+	width, _, _ := textHandler.Box(text, f.Font)
 	c.writeLength(`<text x="`, at.X)
 	c.writeLength(`" y="`, -at.Y)
 	c.writeLength(`" font-size="`, f.Font.Size)
-	c.WriteString(`" fill="` + c.light + `" class="f-` + c.class + `">` + escape(text) + "</text>\n")
+	c.writeLength(`" textLength="`, width)
+	c.WriteString(`" lengthAdjust="spacingAndGlyphs" fill="` + c.light + `" class="f-` + c.class + `">` + escape(text) + "</text>\n")
 }
 
 // writePath opens a path element. An arc is always a whole circle.

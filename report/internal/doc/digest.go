@@ -49,9 +49,9 @@ func NewDigest(v *Document, o tty.Options) *Digest {
 	o.Lang = v.Lang
 	d := &Digest{Options: o}
 	d.Block("", false)
-	d.Write(Always, func(w *TextWriter) {
+	d.Lines(Always, d.renderAtMost(verdictLines, func(w *TextWriter) {
 		w.hangingIndent(o.Paint(StatusStyle(v.Status), v.Verdict), v.Sentence, tty.Width(v.Verdict)+2)
-	})
+	})...)
 	title := tty.Truncate(v.Title, o.Columns())
 	for _, f := range v.Facts {
 		if longer := title + " · " + o.Lang.Lower(f.Name) + " " + f.Value; tty.Width(longer) <= o.Columns() {
@@ -74,11 +74,16 @@ func (d *Digest) Lines(rank Rank, lines ...string) {
 	d.last().entries = append(d.last().entries, entry{lines, rank, 1})
 }
 
-// Write adds what write writes, cut after four lines.
+// The most lines of an entry. The verdict and its first reason get enough for any sentence without excessive names,
+// because their end says what to do.
+const entryLines, verdictLines = 4, 8
+
+// Write adds what write writes, cut after entryLines.
 func (d *Digest) Write(rank Rank, write func(*TextWriter)) { d.Lines(rank, d.render(write)...) }
 
-func (d *Digest) render(write func(*TextWriter)) []string {
-	const most = 4
+func (d *Digest) render(write func(*TextWriter)) []string { return d.renderAtMost(entryLines, write) }
+
+func (d *Digest) renderAtMost(most int, write func(*TextWriter)) []string {
 	w := &TextWriter{Options: d.Options}
 	write(w)
 	lines := strings.Split(strings.TrimSuffix(w.String(), "\n"), "\n")
@@ -91,10 +96,14 @@ func (d *Digest) render(write func(*TextWriter)) []string {
 // Notes adds a block of sentences. The first has the rank first, and the others the rank rest.
 func (d *Digest) Notes(first, rest Rank, sentences ...string) {
 	d.Block(d.Options.Lang.Sprintf("Notes"), true)
+	most := entryLines
+	if first >= Essential {
+		most = verdictLines
+	}
 	for _, s := range sentences {
 		if s != "" {
-			d.Write(first, func(w *TextWriter) { w.hangingIndent("·", s, 2) })
-			first = rest
+			d.Lines(first, d.renderAtMost(most, func(w *TextWriter) { w.hangingIndent("·", s, 2) })...)
+			first, most = rest, entryLines
 		}
 	}
 }

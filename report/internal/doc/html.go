@@ -156,7 +156,12 @@ const (
 )
 
 // OpenReasons returns the reasons that the header shows at first.
-func (v *Document) OpenReasons() []string { return v.Reasons[:min(len(v.Reasons), maxOpenReasons)] }
+func (v *Document) OpenReasons() []string {
+	if len(v.Reasons) <= maxOpenReasons+1 { // folding a single reason would save no room
+		return v.Reasons
+	}
+	return v.Reasons[:maxOpenReasons]
+}
 
 // FailureTables returns the failed thresholds: a table of the first few, and a collapsed one of any others.
 func (v *Document) FailureTables() []Table {
