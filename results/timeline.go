@@ -296,6 +296,10 @@ type Point struct {
 	Ledger  map[string]int64 `json:"ledger,omitempty"`  // since the start; see Snapshot.LedgerCounts
 	Errors  map[string]int64 `json:"errors,omitempty"`  // of sends since the start, by name
 
+	// Thresholds has the workload's own thresholds with their values so far, but only every few seconds. A threshold that
+	// has no value yet is Open. Only Run.Thresholds has the final results.
+	Thresholds []Threshold `json:"thresholds,omitempty"`
+
 	// Generators has an element for each generator of a distributed run, which is nil if that generator was not
 	// measured. Nodes has the sum over all generators.
 	Generators []*NodePoint `json:"generators,omitempty"`

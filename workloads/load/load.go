@@ -39,6 +39,8 @@ type Config struct {
 	Driver driver.Driver
 	Admin  driver.Admin // may be nil; driver.Admin says which features a run then lacks
 
+	DriverName string // of Driver, for the advice in the verdict; may be empty
+
 	// RunID names the run. The ID is part of the identity of every message and, with Isolate, of the names of topics and
 	// groups.
 	RunID string
