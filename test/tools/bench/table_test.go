@@ -43,9 +43,9 @@ func TestResultsTable(t *testing.T) {
 	}
 	const want = `|  | Go | old Go | Java 5.3.3 | Java 5.5.0 | lead over Java | target | over old Go | Go / limit |
 |:--|--:|--:|--:|--:|--:|--:|--:|--:|
-| send | 3,000 msg/s | 2,000 msg/s | 1,000 msg/s | 1,500 msg/s | 2× | 2×: met | 1.50× | 0.50 |
+| send | 3,000 msg/s | 2,000 msg/s | 1,000 msg/s | 1,500 msg/s | 2× (0.067–60.0) | 2×: met | 1.50× (0.050–45.0) | 0.50 |
 | … CPU per message | 2.0 µs | 3.0 µs | 9.0 µs | 12.0 µs | 4.50× | 5×: MISSED | 1.50× |  |
-| lateness | 20 ms |  | unbounded | 10 ms | 0.50× | 2×: MISSED |  |  |
+| lateness | 20 ms |  | unbounded | 10 ms | too few rounds (1) |  |  |  |
 | memory | 201 MB |  |  |  |  | at most 200: MISSED |  |  |
 `
 	if got := resultsTable(lines, cpuMetric, p99Metric).Markdown(); got != want {
