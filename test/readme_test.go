@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 )
 
 func readFile(t *testing.T, name string) string {
@@ -70,6 +72,27 @@ func hasHeading(t *testing.T, page, anchor string) bool {
 		name := notInAnchor.ReplaceAllString(strings.ToLower(m[1]), "")
 		return anchor == "#"+strings.ReplaceAll(name, " ", "-")
 	})
+}
+
+// Each Chinese page has the same code blocks as its original, so that the tests of the original's commands cover it too.
+func TestTranslationsHaveTheSameCode(t *testing.T) {
+	t.Parallel()
+	codeOf := func(page string) []string {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return regexp.MustCompile("(?s)```.*?```").FindAllString(string(text), -1)
+	}
+	originals := findPages(t, "docs/start/*.md", "docs/guides/*.md", "docs/README.md")
+	for _, page := range findPages(t, "docs/zh/*.md") {
+		i := slices.IndexFunc(originals, func(o string) bool { return filepath.Base(o) == filepath.Base(page) })
+		if i < 0 {
+			t.Errorf("%s has no original", page)
+		} else if diff := cmp.Diff(codeOf(originals[i]), codeOf(page)); diff != "" {
+			t.Errorf("%s has other code blocks than its original (-original +translation):\n%s", page, diff)
+		}
+	}
 }
 
 // The code on the page for applications is part of the files that test/dev runs. Each block follows a link to its file.
