@@ -32,11 +32,13 @@ jobs:
       # 98 is a run that is not valid as a measurement, 99 one that missed a threshold:
       # the gate decides about the series as a whole.
       - run: |
-          git show "origin/main:$SETTINGS" > before.yaml
+          git worktree add --detach old origin/main
           measure() { bin/rmqbench run flashsale.yaml --set scale=0.2 --driver wire --profile "$1" --out "$2" --quiet || [ $? -ge 98 ]; }
-          for i in $(seq 10); do
-            measure before.yaml "before/$i"
+          for i in 1 3 5 7 9; do
+            measure "old/$SETTINGS" "before/$i"
             measure "$SETTINGS" "now/$i"
+            measure "$SETTINGS" "now/$((i + 1))"
+            measure "old/$SETTINGS" "before/$((i + 1))"
           done
       # 97 fails the job too: the runs were too noisy to rule out a regression. Add runs or
       # raise --min-effect; to accept it with a warning, append `|| [ $? = 97 ]`.

@@ -28,6 +28,9 @@ const (
 	jitSampleInterval = 5 * time.Second
 	jitIdleShare      = 0.1 // share of one core that idle compilers may use
 	jitIdleSamples    = 2   // consecutive samples that must find the compilers idle
+	// jitWaitWeight is the weight of the time for which a compiler waits for a CPU. Among many busy threads, a compiler
+	// with a long queue gets less than jitIdleShare, and must not look idle. It may wait for half of the time.
+	jitWaitWeight = 0.2
 )
 
 var errWarm = i18n.Errorf("the nodes are warm")
@@ -118,7 +121,8 @@ func awaitJITIdle(ctx context.Context, spent func() time.Duration, every time.Du
 	return true
 }
 
-// compileTime returns the CPU time that the JIT compiler threads of the Java nodes have used. It is 0 without Linux.
+// compileTime returns the CPU time that the JIT compiler threads of the Java nodes have used, plus jitWaitWeight of the time
+// for which they have waited for a CPU. It is 0 without Linux.
 func compileTime(nodes []profiles.Node) (total time.Duration) {
 	for _, n := range nodes {
 		if n.Kind != profiles.Java || n.PID == 0 {
@@ -130,8 +134,12 @@ func compileTime(nodes []profiles.Node) (total time.Duration) {
 		}
 		for _, t := range threads {
 			stat, err := t.Stat()
-			if err == nil && (strings.HasPrefix(stat.Comm, "C1 Compiler") || strings.HasPrefix(stat.Comm, "C2 Compiler")) {
-				total += time.Duration(stat.CPUTime() * float64(time.Second))
+			if err != nil || !strings.HasPrefix(stat.Comm, "C1 Compiler") && !strings.HasPrefix(stat.Comm, "C2 Compiler") {
+				continue
+			}
+			total += time.Duration(stat.CPUTime() * float64(time.Second))
+			if scheduled, err := t.Schedstat(); err == nil { // some kernels do not record it
+				total += time.Duration(jitWaitWeight * float64(scheduled.WaitingNanoseconds))
 			}
 		}
 	}

@@ -69,6 +69,7 @@ type experiment struct {
 	durability string
 	entrants   []entrant
 	columns    []column // the first one is the headline
+	expected   []string // codes of the verdict's notes that the page explains for all runs
 }
 
 // column is a metric that the pages show.
@@ -88,25 +89,26 @@ var (
 		{"steady.send.rate", "acknowledged rate", results.Higher, locale.Rate},
 		cpuColumn,
 	}
+	atFullSpeed = []string{"machine.saturated", "phase.closedLoop", "phase.backlog"}
 )
 
 var experiments = []experiment{
-	{"everyday", "2,000 messages a second", "CPU time per message at 2,000/s", "at 2,000 messages a second", "memory",
+	{"everyday", "1,000 messages a second", "CPU time per message at 1,000/s", "at 1,000 messages a second", "memory",
 		[]entrant{singleRocketMQ, singleRefbroker, singleKafka, singleRabbitMQ, singleArtemis, singleActiveMQ}, []column{
 			cpuColumn,
 			{"steady.send.p50", "send p50", results.Lower, locale.Micros[float64]},
 			{"steady.send.p99", "send p99", results.Lower, locale.Micros[float64]},
 			{"steady.receive.p99", "end-to-end p99", results.Lower, locale.Micros[float64]},
-		}},
+		}, nil},
 	{"single", "Single messages at full speed", "Delivered rate, single messages", "with single messages at full speed", "memory",
-		[]entrant{singleRocketMQ, singleRefbroker, singleRabbitMQ, singleArtemis, singleActiveMQ}, throughputColumns},
+		[]entrant{singleRocketMQ, singleRefbroker, singleRabbitMQ, singleArtemis, singleActiveMQ}, throughputColumns, atFullSpeed},
 	{"batches", "Batches at full speed", "Delivered rate, batches", "with batches at full speed", "memory",
-		[]entrant{singleRocketMQ, singleRefbroker, singleKafka}, throughputColumns},
+		[]entrant{singleRocketMQ, singleRefbroker, singleKafka}, throughputColumns, atFullSpeed},
 	{"failover", "A master is killed", "Outage for producers", "after a master is killed", "replicated",
 		[]entrant{replicatedRocketMQ, replicatedRefbroker, replicatedKafka, replicatedRabbitMQ, replicatedArtemis}, []column{
 			{"kill.client", "outage for producers", results.Lower, locale.Micros[float64]},
 			{"kill.consume", "outage for consumers", results.Lower, locale.Micros[float64]},
-		}},
+		}, nil},
 }
 
 // featureEntrants has the forms in which each system's features are tried. Forms with the same name share a column.
@@ -136,8 +138,9 @@ type series struct {
 }
 
 // add adds a run. As in `rmqbench compare`, an invalid run counts, because leaving it out would favour the system that caused
-// it. Only a run that could not finish gives no samples. Any run that did not pass gets a remark.
-func (s *series) add(round int, r *results.Record, columns []column) {
+// it. Only a run that could not finish gives no samples. The reasons of the verdict become remarks, unless their
+// codes are expected, and so do failed checks.
+func (s *series) add(round int, r *results.Record, columns []column, expected []string) {
 	run := &r.Run
 	remark := func(text string) { s.Remarks = append(s.Remarks, fmt.Sprintf("round %d: %s", round, text)) }
 	if run.Result() == results.ResultIncomplete {
@@ -145,7 +148,9 @@ func (s *series) add(round int, r *results.Record, columns []column) {
 		return
 	}
 	for _, reason := range run.Verdict.Messages() {
-		remark(reason.Problem().Text)
+		if problem := reason.Problem(); !slices.Contains(expected, problem.Code) {
+			remark(problem.Text)
+		}
 	}
 	for _, t := range run.MissedThresholds() {
 		remark(fmt.Sprintf("the check `%s` failed with %s", t.Expression, t.Actual))
@@ -169,6 +174,9 @@ type comparisonJob struct {
 }
 
 const featuresPart = "features"
+
+// coolDown is short, because a Java broker that waits for its next experiment never lets the machine become idle.
+const coolDown = 5 * time.Second
 
 // runComparison implements `bench brokers` and `bench java`. It measures the systems of the first page, and writes all pages.
 // Runs that are already in the directory are kept, so an interrupted command can be repeated.
@@ -249,10 +257,10 @@ func (j *comparisonJob) runRound(ctx context.Context, p comparisonPage, round in
 			}
 			s := c.ensureSeries(e.name, en.name)
 			s.Length = j.length
-			jobs, add[job] = append(jobs, job), func(r *results.Record) { s.add(round, r, e.columns) }
+			jobs, add[job] = append(jobs, job), func(r *results.Record) { s.add(round, r, e.columns, e.expected) }
 		}
 	}
-	for done, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: 1, Resume: true, CoolDown: 30 * time.Second, Observer: progress{}}) {
+	for done, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: 1, Resume: true, CoolDown: coolDown, Observer: progress{}}) {
 		if err := errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}

@@ -105,7 +105,7 @@ func TestSeriesKeepsInvalidRuns(t *testing.T) {
 		s.add(i+1, &results.Record{Run: results.Run{
 			Verdict: results.Verdict{Status: status, Reasons: []string{"late"}}, Nodes: []results.Node{{PeakAnonBytes: 7}},
 			Profile: results.Profile{Durability: new(results.Durability)},
-		}}, []column{{metric: "nodes.peakAnonBytes"}})
+		}}, []column{{metric: "nodes.peakAnonBytes"}}, nil)
 	}
 	want := []string{"round 1: late", "round 2: the run did not finish, and gives no sample: late"}
 	if !slices.Equal(s.Samples["nodes.peakAnonBytes"], []float64{7}) || !slices.Equal(s.Remarks, want) {
