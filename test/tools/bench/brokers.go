@@ -126,6 +126,9 @@ type comparison struct {
 	Features map[string][]results.FeatureTarget `json:"features,omitempty"` // by system
 }
 
+// unusedSettings is the code of the note that other systems ignore the workloads' setting for RocketMQ.
+const unusedSettings = "peer.unusedSettings"
+
 // series has the runs of one system in one experiment.
 type series struct {
 	provenance
@@ -148,7 +151,7 @@ func (s *series) add(round int, r *results.Record, columns []column, expected []
 		return
 	}
 	for _, reason := range run.Verdict.Messages() {
-		if problem := reason.Problem(); !slices.Contains(expected, problem.Code) {
+		if problem := reason.Problem(); !slices.Contains(expected, problem.Code) && problem.Code != unusedSettings {
 			remark(problem.Text)
 		}
 	}
