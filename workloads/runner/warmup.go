@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/procfs"
@@ -31,6 +32,14 @@ const (
 	// jitWaitWeight is the weight of the time for which a compiler waits for a CPU. Among many busy threads, a compiler
 	// with a long queue gets less than jitIdleShare, and must not look idle. It may wait for half of the time.
 	jitWaitWeight = 0.2
+)
+
+// A warm-up at full speed leaves work behind: Java's broker then dispatched the warm-up's messages for another 12 s, and
+// delivered none of the run's own meanwhile. The run therefore begins when every Java node is at rest.
+const (
+	restSampleInterval = time.Second
+	restShare          = 0.25 // share of one core that a node at rest may use; an idle Java broker uses about 0.1
+	maxRestWait        = time.Minute
 )
 
 var errWarm = i18n.Errorf("the nodes are warm")
@@ -68,6 +77,8 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 		idle = idle && warm
 	}
 	took := time.Since(began).Round(time.Second)
+	awaitRest(ctx, func() map[string]time.Duration { return javaCPUTimes(cluster.Nodes()) })
+	syscall.Sync() //nolint:errcheck // so that the run does not pay for the warm-up's dirty pages; only macOS returns an error
 	r.result.Profile.Settings["java.warmUp"] = fmt.Sprintf("%s of load before the run", took)
 	if !idle {
 		r.warn(i18n.Coded("java.notWarm",
@@ -144,4 +155,35 @@ func compileTime(nodes []profiles.Node) (total time.Duration) {
 		}
 	}
 	return total
+}
+
+// awaitRest returns when no node has used more than restShare of a core in the last sample, after maxRestWait, or when ctx ends.
+// used returns the cumulative CPU time of each node.
+func awaitRest(ctx context.Context, used func() map[string]time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, maxRestWait)
+	defer cancel()
+	for before, busy := used(), true; busy && driver.Sleep(ctx, restSampleInterval); {
+		now := used()
+		busy = false
+		for node := range now {
+			busy = busy || now[node]-before[node] > time.Duration(restShare*float64(restSampleInterval))
+		}
+		before = now
+	}
+}
+
+// javaCPUTimes returns the CPU time of each running Java node, by its name. It is empty without Linux.
+func javaCPUTimes(nodes []profiles.Node) map[string]time.Duration {
+	times := map[string]time.Duration{}
+	for _, n := range nodes {
+		if n.Kind != profiles.Java || n.PID == 0 {
+			continue
+		}
+		if process, err := procfs.NewProc(n.PID); err == nil { // otherwise it has just exited
+			if stat, err := process.Stat(); err == nil {
+				times[n.Name] = time.Duration(stat.CPUTime() * float64(time.Second))
+			}
+		}
+	}
+	return times
 }

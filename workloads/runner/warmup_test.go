@@ -3,6 +3,7 @@ package runner
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -27,5 +28,22 @@ func TestAwaitJITIdle(t *testing.T) {
 	cancel()
 	if awaitJITIdle(ended, func() time.Duration { return 0 }, time.Hour) {
 		t.Error("a run that was broken off counts as warm")
+	}
+}
+
+// The wait after a warm-up ends with the work of the busiest node, and has a limit.
+func TestAwaitRest(t *testing.T) {
+	t.Parallel()
+	for busyFor, want := range map[time.Duration]time.Duration{0: time.Second, 12 * time.Second: 13 * time.Second, time.Hour: maxRestWait} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			awaitRest(t.Context(), func() map[string]time.Duration {
+				elapsed := time.Since(began)
+				return map[string]time.Duration{"namesrv": elapsed / 5, "broker": elapsed/10 + min(elapsed, busyFor)}
+			})
+			if took := time.Since(began); took != want {
+				t.Errorf("with %s of work left, the wait took %s, want %s", busyFor, took, want)
+			}
+		})
 	}
 }
