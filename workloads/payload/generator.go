@@ -28,30 +28,21 @@ type Generator struct {
 	// Start is when the load began. The caller sets it for delays that count from there.
 	Start time.Time
 
+	group            workloads.Producer
 	root, attributes random.Stream
 	batch            int64 // messages of one send
 	count            int64 // of producers in the group
-	ordered          bool  // keys choose the producer
 	size             random.Dist
 	tags             []string
 	tag              random.Picker
 	key              keyChooser
 	properties       []property
-	content          workloads.ContentKind
-	ratio            float64 // for compressible content
-	data             []byte  // for file content
 	json             jsonTemplate
 	template         template
-	records          []workloads.Record
-	atRandom         bool
 	draws            random.Stream // of records
 	intended         time.Time     // of the message that is being filled
-	delay            workloads.Delay
 	after            random.Dist
-	transaction      workloads.Transaction
-	request          bool
 	priority         random.Picker
-	oneWay           bool
 	scratch          []byte      // the key
 	measured         driver.Item // see Size
 }
@@ -70,12 +61,9 @@ func NewGenerator(plan *workloads.Plan, g int) *Generator {
 	gen := &Generator{
 		root:       random.NewStream(plan.Seed, random.PurposeMessages, uint64(g)),
 		attributes: random.NewStream(plan.Seed, random.PurposeAttributes, uint64(g)),
-		batch:      int64(max(1, p.Batch)), count: int64(max(1, p.Count)), ordered: p.Ordered,
-		size: random.NewDist(p.Size), key: newKeyChooser(p.Keys), content: p.Content.Kind, ratio: p.Content.Ratio,
-		data:  p.Content.Data,
-		delay: p.Delay, after: random.NewDist(p.Delay.After), transaction: p.Transaction, request: p.Request, oneWay: p.OneWay,
-		priority: random.NewPicker(p.Priority),
-		records:  p.Content.Records, atRandom: p.Content.AtRandom, draws: random.NewStream(plan.Seed, random.PurposeRecords, uint64(g)),
+		draws:      random.NewStream(plan.Seed, random.PurposeRecords, uint64(g)),
+		group:      *p, batch: int64(max(1, p.Batch)), count: int64(max(1, p.Count)),
+		size: random.NewDist(p.Size), key: newKeyChooser(p.Keys), after: random.NewDist(p.Delay.After), priority: random.NewPicker(p.Priority),
 	}
 	gen.tags, gen.tag = pickerOfTags(p.Tags)
 	for _, q := range p.Properties {
@@ -108,19 +96,15 @@ func pickerOfTags(tags []workloads.Tag) (names []string, _ random.Picker) {
 // count from it. Fill reuses the arrays of m when they are large enough. The key and numeric properties share the array
 // of the body: like the body, they are valid until m is filled again.
 func (g *Generator) Fill(m *driver.Message, index int64, n int) {
-	g.intended = m.Intended
-	g.setDelivery(m, index)
-	if n <= 1 {
-		one := driver.Item{Body: m.Body, Properties: m.Properties}
-		g.fillItem(&one, index)
-		m.Body, m.Key, m.Tag, m.Properties, m.Batch = one.Body, one.Key, one.Tag, one.Properties, m.Batch[:0]
+	if n > 1 {
+		g.FillBatch(m, n, func(i int) (int64, time.Duration) { return index + int64(i), 0 })
 		return
 	}
-	m.Body, m.Key, m.Tag, m.Properties = m.Body[:0], "", "", m.Properties[:0]
-	m.Batch = slices.Grow(m.Batch[:0], n)[:n] // items that it had before keep their arrays
-	for i := range m.Batch {
-		g.fillItem(&m.Batch[i], index+int64(i))
-	}
+	g.intended = m.Intended
+	g.setDelivery(m, index)
+	one := driver.Item{Body: m.Body, Properties: m.Properties}
+	g.fillItem(&one, index)
+	m.Body, m.Key, m.Tag, m.Properties, m.Batch = one.Body, one.Key, one.Tag, one.Properties, m.Batch[:0]
 }
 
 // FillBatch is Fill for a batch that leaves at m.Intended, and whose n messages arrived earlier. item returns the index of
@@ -129,7 +113,7 @@ func (g *Generator) FillBatch(m *driver.Message, n int, item func(i int) (index 
 	first, _ := item(0)
 	g.setDelivery(m, first)
 	m.Body, m.Key, m.Tag, m.Properties = m.Body[:0], "", "", m.Properties[:0]
-	m.Batch = slices.Grow(m.Batch[:0], n)[:n]
+	m.Batch = slices.Grow(m.Batch[:0], n)[:n] // items that it had before keep their arrays
 	for i := range m.Batch {
 		index, waited := item(i)
 		g.intended = m.Intended.Add(-waited)
@@ -141,9 +125,9 @@ func (g *Generator) FillBatch(m *driver.Message, n int, item func(i int) (index 
 // Size returns the size of the body of message index, in bytes.
 func (g *Generator) Size(index int64) int {
 	switch {
-	case g.records != nil:
+	case g.group.Content.Records != nil:
 		return len(g.record(index).Body)
-	case g.content == workloads.ContentTemplate:
+	case g.group.Content.Kind == workloads.ContentTemplate:
 		g.fillItem(&g.measured, index)
 		return len(g.measured.Body)
 	}
@@ -167,11 +151,12 @@ func (g *Generator) Key(index int64) string {
 
 // record returns the captured message that message index repeats.
 func (g *Generator) record(index int64) *workloads.Record {
-	if g.atRandom {
+	records := g.group.Content.Records
+	if g.group.Content.AtRandom {
 		s := g.draws.Sub(uint64(index))
-		return &g.records[s.Uint64N(uint64(len(g.records)))]
+		return &records[s.Uint64N(uint64(len(records)))]
 	}
-	return &g.records[index%int64(len(g.records))]
+	return &records[index%int64(len(records))]
 }
 
 // Owner returns which producer of an ordered group sends the messages of a key.
@@ -198,12 +183,12 @@ func (g *Generator) fillItem(it *driver.Item, index int64) {
 	b := it.Body[:0]
 	it.Properties, it.Waited = it.Properties[:0], 0
 	switch {
-	case g.records != nil:
+	case g.group.Content.Records != nil:
 		b = g.appendRecord(it, b, index)
-	case g.content == workloads.ContentJSON:
+	case g.group.Content.Kind == workloads.ContentJSON:
 		v := g.placeholders(index, step)
 		b = g.json.append(b, &v, size, &s)
-	case g.content == workloads.ContentTemplate:
+	case g.group.Content.Kind == workloads.ContentTemplate:
 		v := g.placeholders(index, step)
 		b = g.template.append(b, &v, &s)
 	default:
@@ -213,7 +198,7 @@ func (g *Generator) fillItem(it *driver.Item, index int64) {
 	b = append(b, g.scratch...)
 	it.Key = aliasString(b[end:])
 	b = g.fillProperties(it, b, index)
-	if end < IdentitySize || g.content.IsVerbatim() {
+	if end < IdentitySize || g.group.Content.Kind.IsVerbatim() {
 		from := len(b)
 		b = slices.Grow(b, 2*IdentitySize)[:from+2*IdentitySize]
 		it.Properties = append(it.Properties, driver.Property{Name: driver.IdentityProperty, Value: aliasString(b[from:])})
@@ -257,7 +242,7 @@ func aliasString(b []byte) string { return unsafe.String(unsafe.SliceData(b), le
 // the whole group.
 func (g *Generator) placeholders(index int64, step string) placeholders {
 	v := placeholders{key: g.scratch, step: step, intended: g.intended}
-	if number := index / g.batch; g.ordered {
+	if number := index / g.batch; g.group.Ordered {
 		v.producer, v.sequence = int64(g.Owner(aliasString(g.scratch))), index
 	} else {
 		v.producer, v.sequence = number%g.count, number/g.count*g.batch+index%g.batch
@@ -267,21 +252,21 @@ func (g *Generator) placeholders(index int64, step string) placeholders {
 
 // setDelivery sets what decides when and whether a message is delivered.
 func (g *Generator) setDelivery(m *driver.Message, index int64) {
-	m.Request, m.OneWay = g.request, g.oneWay
+	m.Request, m.OneWay = g.group.Request, g.group.OneWay
 	m.DelayLevel, m.DeliverAt = 0, time.Time{}
 	m.Transaction, m.Check = driver.TxNone, driver.TxNone
 	s := g.attributes.Sub(uint64(index)).Sub(1)
-	if g.delay.Share > 0 && s.Uniform() < g.delay.Share {
-		m.DelayLevel = int32(g.delay.Level)
-		if g.delay.After.Kind != "" {
+	if g.group.Delay.Share > 0 && s.Uniform() < g.group.Delay.Share {
+		m.DelayLevel = int32(g.group.Delay.Level)
+		if g.group.Delay.After.Kind != "" {
 			after := time.Duration(g.after.Sample(&s) * float64(time.Microsecond))
-			if g.delay.FromStart { // a message that is sent later than that is due at once
+			if g.group.Delay.FromStart { // a message that is sent later than that is due at once
 				after = max(0, after-m.Intended.Sub(g.Start))
 			}
 			m.DeliverAt = m.Intended.Add(after).Round(time.Millisecond)
 		}
 	}
-	if g.transaction.Enabled() {
+	if g.group.Transaction.Enabled() {
 		m.Transaction, m.Check = g.drawTransaction(&s)
 	}
 	priority := g.priority.Pick(&s)
@@ -290,7 +275,7 @@ func (g *Generator) setDelivery(m *driver.Message, index int64) {
 
 // drawTransaction draws how a transaction ends, and the response to the broker's check.
 func (g *Generator) drawTransaction(s *random.Stream) (action, check driver.TxAction) {
-	t := &g.transaction
+	t := &g.group.Transaction
 	switch u := s.Uniform() * (t.Commit + t.Rollback + t.Unknown); {
 	case u < t.Commit:
 		return driver.TxCommit, driver.TxCommit
@@ -361,16 +346,16 @@ func (k *keyChooser) step(index int64) string {
 // appendPlain appends a body that is not JSON. The identity is written over its first bytes later.
 func (g *Generator) appendPlain(b []byte, size int, s *random.Stream) []byte {
 	b = resize(b, size)
-	switch g.content {
+	switch g.group.Content.Kind {
 	case workloads.ContentZero:
 		clear(b)
 	case workloads.ContentFile:
-		copyCyclic(b, g.data, s)
+		copyCyclic(b, g.group.Content.Data, s)
 		if size >= IdentitySize {
 			copy(b, identityMagic) // keeps a file's content from being parsed as a JSON identity
 		}
 	case workloads.ContentCompressible:
-		fillCompressible(b, randomBytesFor(size, g.ratio), s)
+		fillCompressible(b, randomBytesFor(size, g.group.Content.Ratio), s)
 	default:
 		fillIncompressible(b, s)
 	}

@@ -1,6 +1,7 @@
 package payload
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
@@ -185,9 +186,7 @@ func identityChecksum(raw *[IdentitySize]byte) uint32 {
 	return ^sum
 }
 
-func isJSON(body []byte) bool {
-	return len(body) >= len(IdentityJSONPrefix) && strings.HasPrefix(string(body[:len(IdentityJSONPrefix)]), IdentityJSONPrefix)
-}
+func isJSON(body []byte) bool { return bytes.HasPrefix(body, []byte(IdentityJSONPrefix)) }
 
 // StampMessage stamps each message of m. levels is as DelayLevels returns it.
 func StampMessage(m *driver.Message, run uint64, levels []time.Duration) {
