@@ -2,6 +2,7 @@ package random
 
 import (
 	"math"
+	"sort"
 
 	"rmqbench/workloads"
 )
@@ -95,15 +96,8 @@ func (p *Picker) Pick(s *Stream) int {
 	if len(p.cuts) == 0 {
 		return -1
 	}
-	u, low, high := s.Uint64(), 0, len(p.cuts)-1
-	for low < high {
-		if mid := (low + high) / 2; u < p.cuts[mid] {
-			high = mid
-		} else {
-			low = mid + 1
-		}
-	}
-	return low
+	u := s.Uint64()
+	return sort.Search(len(p.cuts)-1, func(i int) bool { return u < p.cuts[i] })
 }
 
 // Sampler draws a sequence of samples from one distribution.
