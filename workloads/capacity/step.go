@@ -93,16 +93,13 @@ func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) 
 // groupsWithoutErrorLimit returns the producer groups of the phase for which no threshold limits
 // failed sends; "" stands for all groups together.
 func (s *Search) groupsWithoutErrorLimit() (groups []string) {
-	excused := false
-	for _, a := range findPhase(s.job.Plan, s.record.Phase).Arrivals {
-		switch {
-		case s.hasErrorLimit(a.Producer):
-			excused = true
-		case !slices.Contains(groups, a.Producer):
+	arrivals := findPhase(s.job.Plan, s.record.Phase).Arrivals
+	for _, a := range arrivals {
+		if !s.hasErrorLimit(a.Producer) {
 			groups = append(groups, a.Producer)
 		}
 	}
-	if !excused {
+	if len(groups) == len(arrivals) {
 		return []string{""}
 	}
 	return groups
