@@ -23,12 +23,6 @@ type cluster struct {
 	requests    atomic.Int64
 }
 
-func newCluster(cfg Config) *cluster {
-	return &cluster{nameServers: cfg.NameServers, connect: cfg.Node, pace: time.NewTicker(time.Second / RequestsPerSecond)}
-}
-
-func (c *cluster) close() { c.pace.Stop() }
-
 func (c *cluster) node(address string) admin.Client {
 	return admin.New(func(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
 		select {

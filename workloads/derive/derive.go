@@ -79,8 +79,8 @@ func Workload(ctx context.Context, cfg Config) (*Result, error) {
 	if length := cfg.To.Sub(cfg.From); length <= 0 || length > MaxRange {
 		return nil, InputError{i18n.Errorf("the time range must end after it begins, and be at most seven days long")}
 	}
-	c := newCluster(cfg)
-	defer c.close()
+	c := &cluster{nameServers: cfg.NameServers, connect: cfg.Node, pace: time.NewTicker(time.Second / RequestsPerSecond)}
+	defer c.pace.Stop()
 	topics, err := c.findTopics(ctx, cfg)
 	if err != nil {
 		return nil, err
