@@ -153,8 +153,8 @@ func (d *decoder) readRate(n *node, path, key string) (v float64) {
 	} else {
 		v = d.readQuantity(n, path, key, rates, 0, 0, maxRate)
 	}
-	if v *= d.intensity; v > maxRate {
-		d.Report(n.At, path, i18n.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.intensity, formatRate(v),
+	if v *= d.plan.Intensity; v > maxRate {
+		d.Report(n.At, path, i18n.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.plan.Intensity, formatRate(v),
 			formatRate(maxRate)), i18n.None)
 	}
 	return v

@@ -57,9 +57,7 @@ func (d *decoder) checkTopics(root *node) {
 // checkLoad reports a plan without any load, or with too many messages.
 func (d *decoder) checkLoad(root *node) {
 	total, measured := 0., 0.
-	var length time.Duration
 	for _, p := range d.plan.Phases {
-		length += p.KnownDuration()
 		for _, a := range p.Arrivals {
 			n := p.plannedOf(a)
 			if a.Process == Closed {
@@ -78,14 +76,14 @@ func (d *decoder) checkLoad(root *node) {
 	if i := root.Index("phases"); i >= 0 {
 		at = root.Entries[i].At
 	}
-	switch {
+	switch length := d.plan.Duration(); {
 	case total > MaxMessages:
 		d.Report(at, "phases", i18n.Sprintf("the phases send %s messages; the ledger can account for at most %s", formatCount(total),
 			formatCount(MaxMessages)), i18n.Sprintf("lower the rates or the durations, or set `intensity` or `scale`"))
 	case measured < 1:
 		d.Report(at, "phases", i18n.Sprintf("there is nothing to measure: no message is sent outside the warm-up"),
 			i18n.Sprintf("give a phase `arrivals`, for example `arrivals: 500/s`"))
-	case d.intensity != 1 && !slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { mean, _ := p.ScalableRates(); return mean > 0 }):
+	case d.plan.Intensity != 1 && !slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { mean, _ := p.ScalableRates(); return mean > 0 }):
 		d.Report(at, "phases", i18n.Sprintf("`intensity` multiplies rates, and no phase has one"),
 			i18n.Sprintf("leave it out; it does not change `max`, closed loops or traces of single arrivals"))
 	case length > maxPhase:

@@ -46,10 +46,8 @@ type decoder struct {
 	traces              map[*node]parsedTrace // only in a trial, which may read the same arrivals repeatedly
 	paths               map[*node]string      // the results of resolvePath
 	messageSize         float64               // the mean, in bytes, of the group whose arrivals are being read
-	intensity           float64
-	globalScale         float64  // scale for all phases but warm-ups
-	topicsBroken        bool     // topics could not be read at all
-	topicNames          []string // declared names, including those of broken sections
+	topicsBroken        bool                  // topics could not be read at all
+	topicNames          []string              // declared names, including those of broken sections
 	phaseAt             map[string]span
 	hasArrivals         map[string]bool // producers with arrivals
 	thresholdAt         []position      // parallel to plan.Thresholds

@@ -56,7 +56,7 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 		p.Warmup, p.Drain = false, false
 		return p
 	}
-	d.scale = d.globalScale
+	d.scale = d.plan.Scale
 	if p.Warmup {
 		d.scale = 1
 	}
@@ -114,7 +114,7 @@ func (d *decoder) addDrain() {
 	if _, taken := d.phaseAt[name]; taken {
 		name = "final-drain"
 	}
-	d.scale = d.globalScale
+	d.scale = d.plan.Scale
 	d.plan.Phases = append(d.plan.Phases, Phase{Name: name, Duration: d.drainTime(defaultDrain), Drain: true})
 }
 

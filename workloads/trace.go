@@ -82,7 +82,7 @@ func (d *decoder) readTraceSpec(n *node, path string, length time.Duration, a *A
 		if i > 0 && t.rate[i-1].At >= length {
 			break
 		}
-		a.Rate = append(a.Rate, RatePoint{p.At, p.PerSecond * d.intensity})
+		a.Rate = append(a.Rate, RatePoint{p.At, p.PerSecond * d.plan.Intensity})
 	}
 	if peak := a.Peak(); peak > maxRate {
 		d.Report(n.At, path, i18n.Sprintf("the trace reaches %s; at most %s is possible", formatRate(peak), formatRate(maxRate)),

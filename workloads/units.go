@@ -142,8 +142,7 @@ func (m measure) factor(text, number, name string, value float64) (float64, *qua
 	}
 	var names []string
 	for _, u := range m.units {
-		if strings.EqualFold(u.name, name) || slices.Contains(u.misspellings, strings.ToLower(name)) ||
-			slices.Contains(u.misspellings, name) {
+		if strings.EqualFold(u.name, name) || slices.Contains(u.misspellings, strings.ToLower(name)) {
 			if u.name == "" {
 				break
 			}

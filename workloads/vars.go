@@ -148,12 +148,10 @@ func (v *resolver) value(n *node, path, ref string) string {
 }
 
 func (v *resolver) reportUnknown(n *node, path, name string) {
+	hint := i18n.Sprintf("declare it: `vars: {%s: …}`, or give a default: `${%s:-…}`", name, name)
 	if near := nearest(name, v.names); near != "" {
 		v.used[near] = true
-	}
-	hint := didYouMean(name, v.names)
-	if len(v.names) == 0 || nearest(name, v.names) == "" {
-		hint = i18n.Sprintf("declare it: `vars: {%s: …}`, or give a default: `${%s:-…}`", name, name)
+		hint = didYouMean(name, v.names)
 	}
 	if v.d.incomplete {
 		v.d.Mute(n)

@@ -1,6 +1,7 @@
 package workloads
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -91,9 +92,8 @@ func (d *decoder) readWorkload(root *node) {
 		d.plan.Description = printable(strings.Join(strings.Fields(text), " "))
 	}
 	d.plan.Seed = uint64(o.integer("seed", defaultSeed, 0, 1<<53))
-	d.globalScale = o.quantity("scale", numbers, 1, 1e-6, 1e6)
-	d.intensity = o.quantity("intensity", numbers, 1, 1e-6, 1e6)
-	d.plan.Scale, d.plan.Intensity = d.globalScale, d.intensity
+	d.plan.Scale = o.quantity("scale", numbers, 1, 1e-6, 1e6)
+	d.plan.Intensity = o.quantity("intensity", numbers, 1, 1e-6, 1e6)
 	d.plan.Drill = o.flag("drill", false)
 	d.readBroker(o)
 	d.readTopics(o)
@@ -178,11 +178,7 @@ func (d *decoder) readGroupTopic(o *object) string {
 const MinInterval = 100 * time.Millisecond
 
 func (d *decoder) readLimits(o *object) {
-	d.plan.Limits = Limits{LatenessP99: defaultLateness, DropShare: defaultDropShare, Interval: defaultInterval}
-	n := o.fields["limits"]
-	if n == nil || n.Kind == nullNode {
-		return
-	}
+	n := cmp.Or(o.fields["limits"], &node{Kind: nullNode})
 	if n.Kind == mapNode {
 		n.At = o.keySpans["limits"]
 	}
