@@ -65,8 +65,7 @@ func (t *target) serveHeldSends() {
 // process stores and acknowledges a send, unless the fault applies to it.
 func (t *target) process(w *pendingSend) {
 	var h protocol.SendMessageRequestHeader
-	if err := h.DecodeOf(w.r.Code, w.r.Fields); err != nil {
-		replyError(w.r, err)
+	if w.r.FailOn(h.DecodeOf(w.r.Code, w.r.Fields)) {
 		return
 	}
 	if n := len(t.topics[h.Topic]); h.QueueID < 0 && n > 0 { // the proxy leaves the choice to the broker
@@ -109,11 +108,9 @@ func (w *pendingSend) reply(q *queue, offset int64) {
 
 // replyUnrecorded acknowledges a send whose offset is not in q.
 func (w *pendingSend) replyUnrecorded(q *queue, offset int64) {
-	resp := w.r.Response()
-	resp.Header = &protocol.SendMessageResponseHeader{
+	w.r.Reply(protocol.NewResponse(&protocol.SendMessageResponseHeader{
 		StoreHost: host, PhysicalOffset: offset<<16 | int64(q.number), QueueID: q.number, QueueOffset: offset, TraceOn: true,
-	}
-	w.r.Reply(resp)
+	}))
 }
 
 // store appends a message, or completes the pending swap of its key.

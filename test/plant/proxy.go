@@ -48,7 +48,7 @@ func (t *target) startProxy() (addr string, err error) {
 
 // topicConfig tells the proxy that a topic accepts all types of message.
 func (*target) topicConfig(r *remoting.Request) {
-	replyJSON(r, &protocol.TopicConfig{Attributes: map[string]string{"message.type": "MIXED"}})
+	r.ReplyJSON(&protocol.TopicConfig{Attributes: map[string]string{"message.type": "MIXED"}})
 }
 
 // groupConfig makes the proxy use the defaults.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
@@ -55,7 +54,7 @@ func startTarget(f fault) (*target, error) {
 		groups: map[string]protocol.SubscriptionGroupConfig{}, offsets: map[string]int64{},
 		swaps: map[string]*pendingSwap{}, arrived: map[message]int{},
 	}
-	t.server = remoting.NewServer(remoting.ServerOptions{Log: slog.New(slog.DiscardHandler)})
+	t.server = remoting.NewServer(remoting.ServerOptions{Log: quiet})
 	for _, code := range []protocol.RequestCode{protocol.CodeSendMessage, protocol.CodeSendMessageV2} {
 		t.server.Handle(code, t.send, remoting.Inline()) // inline, to keep their order
 	}
@@ -79,26 +78,26 @@ func (t *target) Close() {
 
 func (t *target) handlers() map[protocol.RequestCode]remoting.Handler {
 	return map[protocol.RequestCode]remoting.Handler{
-		protocol.CodeGetRouteInfoByTopic:              withHeader(t.route),
+		protocol.CodeGetRouteInfoByTopic:              remoting.HeaderHandler(t.route),
 		protocol.CodeGetBrokerClusterInfo:             t.cluster,
 		protocol.CodeGetBrokerRuntimeInfo:             t.runtimeInfo,
-		protocol.CodePullMessage:                      withHeader(t.pull),
-		protocol.CodeLitePullMessage:                  withHeader(t.pull),
-		protocol.CodePopMessage:                       withHeader(t.pop),
+		protocol.CodePullMessage:                      remoting.HeaderHandler(t.pull),
+		protocol.CodeLitePullMessage:                  remoting.HeaderHandler(t.pull),
+		protocol.CodePopMessage:                       remoting.HeaderHandler(t.pop),
 		protocol.CodeAckMessage:                       replyOK,
 		protocol.CodeGetTopicConfig:                   t.topicConfig,
 		protocol.CodeGetSubscriptionGroupConfig:       t.groupConfig,
-		protocol.CodeHeartBeat:                        t.heartbeat,
-		protocol.CodeUnregisterClient:                 withHeader(t.unregister),
-		protocol.CodeGetConsumerListByGroup:           withHeader(t.consumerList),
-		protocol.CodeQueryConsumerOffset:              withHeader(t.queryOffset),
-		protocol.CodeUpdateConsumerOffset:             withHeader(t.updateOffset),
+		protocol.CodeHeartBeat:                        remoting.BodyHandler(t.heartbeat),
+		protocol.CodeUnregisterClient:                 remoting.HeaderHandler(t.unregister),
+		protocol.CodeGetConsumerListByGroup:           remoting.HeaderHandler(t.consumerList),
+		protocol.CodeQueryConsumerOffset:              remoting.HeaderHandler(t.queryOffset),
+		protocol.CodeUpdateConsumerOffset:             remoting.HeaderHandler(t.updateOffset),
 		protocol.CodeGetMinOffset:                     t.minOffset,
-		protocol.CodeGetMaxOffset:                     withHeader(t.maxOffset),
-		protocol.CodeGetConsumeStats:                  withHeader(t.consumeStats),
-		protocol.CodeGetTopicStatsInfo:                withHeader(t.topicStats),
-		protocol.CodeUpdateAndCreateTopic:             withHeader(t.createTopic),
-		protocol.CodeUpdateAndCreateSubscriptionGroup: t.createGroup,
+		protocol.CodeGetMaxOffset:                     remoting.HeaderHandler(t.maxOffset),
+		protocol.CodeGetConsumeStats:                  remoting.HeaderHandler(t.consumeStats),
+		protocol.CodeGetTopicStatsInfo:                remoting.HeaderHandler(t.topicStats),
+		protocol.CodeUpdateAndCreateTopic:             remoting.HeaderHandler(t.createTopic),
+		protocol.CodeUpdateAndCreateSubscriptionGroup: remoting.BodyHandler(t.createGroup),
 		protocol.CodeGetAllSubscriptionGroupConfig:    t.allGroups,
 	}
 }
@@ -111,26 +110,7 @@ func (t *target) locked(h remoting.Handler) remoting.Handler {
 	}
 }
 
-// withHeader adapts a handler that takes a decoded header, whose strings it may keep.
-func withHeader[H any, P interface {
-	*H
-	protocol.HeaderDecoder
-}](handle func(*remoting.Request, P)) remoting.Handler {
-	return func(r *remoting.Request) {
-		h := P(new(H))
-		if err := protocol.DecodeHeader(r.Fields, h); err != nil {
-			replyError(r, err)
-			return
-		}
-		handle(r, h)
-	}
-}
-
 func replyOK(r *remoting.Request) { r.Reply(&protocol.Command{}) }
-
-func replyJSON(r *remoting.Request, body any) { r.Reply(protocol.NewResponse(nil).WithJSON(body)) }
-
-func replyError(r *remoting.Request, err error) { r.Error(protocol.RespSystemError, err.Error()) }
 
 func (t *target) broker() protocol.BrokerData {
 	return protocol.BrokerData{Cluster: clusterName, BrokerName: brokerName, BrokerAddrs: map[int64]string{0: t.addr}}
@@ -153,14 +133,14 @@ func (t *target) route(r *remoting.Request, h *protocol.GetRouteInfoRequestHeade
 }
 
 func (t *target) cluster(r *remoting.Request) {
-	replyJSON(r, &protocol.ClusterInfo{
+	r.ReplyJSON(&protocol.ClusterInfo{
 		BrokerAddrTable:  map[string]protocol.BrokerData{brokerName: t.broker()},
 		ClusterAddrTable: map[string][]string{clusterName: {brokerName}},
 	})
 }
 
 func (t *target) runtimeInfo(r *remoting.Request) {
-	replyJSON(r, &protocol.KVTable{Table: map[string]string{
+	r.ReplyJSON(&protocol.KVTable{Table: map[string]string{
 		"brokerVersionDesc": protocol.VersionDesc, "brokerVersion": strconv.Itoa(int(protocol.Version)),
 	}})
 }
@@ -170,7 +150,7 @@ func (t *target) topicStats(r *remoting.Request, h *protocol.TopicRequestHeader)
 	for _, q := range t.topics[h.Topic] {
 		table[q.id()] = protocol.TopicOffset{MaxOffset: int64(len(q.slots))}
 	}
-	replyJSON(r, &protocol.TopicStatsTable{OffsetTable: table})
+	r.ReplyJSON(&protocol.TopicStatsTable{OffsetTable: table})
 }
 
 func (t *target) createTopic(r *remoting.Request, h *protocol.CreateTopicRequestHeader) {
@@ -185,18 +165,13 @@ func (t *target) createTopic(r *remoting.Request, h *protocol.CreateTopicRequest
 	replyOK(r)
 }
 
-func (t *target) createGroup(r *remoting.Request) {
-	var c protocol.SubscriptionGroupConfig
-	if err := protocol.Unmarshal(r.Body, &c); err != nil {
-		replyError(r, err)
-		return
-	}
-	t.groups[c.GroupName] = c
+func (t *target) createGroup(r *remoting.Request, c *protocol.SubscriptionGroupConfig) {
+	t.groups[c.GroupName] = *c
 	replyOK(r)
 }
 
 func (t *target) allGroups(r *remoting.Request) {
-	replyJSON(r, &protocol.SubscriptionGroupTable{SubscriptionGroupTable: t.groups})
+	r.ReplyJSON(&protocol.SubscriptionGroupTable{SubscriptionGroupTable: t.groups})
 }
 
 // longPoll calls respond now, and again whenever messages may have been stored, until it reports that it has responded.
@@ -229,12 +204,7 @@ func (t *target) GroundTruth() groundTruth {
 	return b
 }
 
-func (t *target) heartbeat(r *remoting.Request) {
-	var d protocol.HeartbeatData
-	if err := protocol.Unmarshal(r.Body, &d); err != nil {
-		replyError(r, err)
-		return
-	}
+func (t *target) heartbeat(r *remoting.Request, d *protocol.HeartbeatData) {
 	replyOK(r)
 	for _, c := range d.ConsumerDataSet {
 		t.join(c.GroupName, d.ClientID, r.Conn)
@@ -277,7 +247,7 @@ func (t *target) consumerList(r *remoting.Request, h *protocol.GetConsumerListBy
 		r.Error(protocol.RespSystemError, "no consumer for this group")
 		return
 	}
-	replyJSON(r, &protocol.ConsumerList{ConsumerIDList: ids})
+	r.ReplyJSON(&protocol.ConsumerList{ConsumerIDList: ids})
 }
 
 func offsetKey(group, topic string, queue int32) string {
@@ -319,7 +289,7 @@ func (t *target) consumeStats(r *remoting.Request, h *protocol.GetConsumeStatsRe
 		committed := t.offsets[offsetKey(h.ConsumerGroup, h.Topic, q.number)]
 		table[q.id()] = protocol.OffsetWrapper{BrokerOffset: int64(len(q.slots)), ConsumerOffset: committed}
 	}
-	replyJSON(r, &protocol.ConsumeStats{OffsetTable: table})
+	r.ReplyJSON(&protocol.ConsumeStats{OffsetTable: table})
 }
 
 func (q *queue) id() protocol.MessageQueue {
