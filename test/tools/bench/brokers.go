@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -162,7 +161,7 @@ func (s *series) add(round int, r *results.Record, columns []column, expected []
 	s.Version, s.Driver, s.Durability = run.Nodes[len(run.Nodes)-1].Version, run.Driver, run.Profile.Durability.SettingsText()
 	for _, m := range r.Metrics() {
 		if slices.ContainsFunc(columns, func(c column) bool { return c.metric == m.Name }) {
-			s.Samples[m.Name] = append(s.Samples[m.Name], min(m.Value, math.MaxFloat64))
+			s.Samples[m.Name] = append(s.Samples[m.Name], min(m.Value, unbounded))
 		}
 	}
 }

@@ -179,10 +179,7 @@ func latencyGrowth(before, after sample) sample {
 // warmUp runs the sends and the pulls of the drain, on a few messages of another topic.
 func (h hugeBacklog) warmUp(ctx context.Context, b *bench, t *target) error {
 	const messages = 100 * fillUnit
-	if err := t.createTopic(ctx, warmTopic, benchQueues); err != nil {
-		return err
-	}
-	if err := t.fill(ctx, warmTopic, messages, h.size, false); err != nil {
+	if err := t.startWithMessages(ctx, warmTopic, messages, h.size, false); err != nil {
 		return err
 	}
 	measure := func(ctx context.Context, b *bench, t *target, _ int) (s sample, err error) {

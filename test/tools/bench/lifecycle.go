@@ -43,10 +43,7 @@ const (
 // prepareRecovery fills a broker with a GiB and kills it. It saves the checkpoint file, so that every round
 // recovers from the same state.
 func prepareRecovery(ctx context.Context, _ *bench, t *target) error {
-	if err := t.startWithTopic(ctx, benchTopic); err != nil {
-		return err
-	}
-	if err := t.fill(ctx, benchTopic, recoveryMessages, recoverySize, true); err != nil {
+	if err := t.startWithMessages(ctx, benchTopic, recoveryMessages, recoverySize, true); err != nil {
 		return err
 	}
 	if err := t.kill(); err != nil {
@@ -68,10 +65,7 @@ func (t *target) saveCheckpoint() (err error) {
 func (t *target) restoreCheckpoint() error {
 	path := filepath.Join(t.store(), "checkpoint")
 	if t.checkpoint == nil {
-		if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		return nil
+		return os.RemoveAll(path) // it may not exist
 	}
 	return os.WriteFile(path, t.checkpoint, 0o644)
 }
@@ -107,10 +101,7 @@ func recoveryRate(took time.Duration) float64 {
 
 // fillMillion sends a million messages.
 func fillMillion(ctx context.Context, t *target) error {
-	if err := t.createTopic(ctx, benchTopic, benchQueues); err != nil {
-		return err
-	}
-	return t.fill(ctx, benchTopic, 1_000_000, 128, false)
+	return t.startWithMessages(ctx, benchTopic, 1_000_000, 128, false)
 }
 
 const (

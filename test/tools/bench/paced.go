@@ -155,10 +155,6 @@ func (t *target) followQueue(ctx context.Context, client *remoting.Client, queue
 	return pull()
 }
 
-func (t *target) newClient() *remoting.Client {
-	return remoting.NewClient(remoting.ClientOptions{Encoding: t.encoding()})
-}
-
 // measureIdle measures the CPU time of a broker that only holds pulls, for so long that each of them times out once.
 func measureIdle(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
 	const held = 1000

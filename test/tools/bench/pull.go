@@ -35,16 +35,10 @@ const (
 // prepareBacklog fills the broker, restarts it, and warms it up with pulls. In between it drops the log from
 // the page cache, which is only possible for pages that no process has mapped.
 func prepareBacklog(ctx context.Context, b *bench, t *target) error {
-	if err := t.startWithTopic(ctx, coldTopic); err != nil {
+	if err := t.startWithMessages(ctx, coldTopic, coldMessages, backlogSize, false); err != nil {
 		return err
 	}
-	if err := t.fill(ctx, coldTopic, coldMessages, backlogSize, false); err != nil {
-		return err
-	}
-	if err := t.createTopic(ctx, warmTopic, benchQueues); err != nil {
-		return err
-	}
-	if err := t.fill(ctx, warmTopic, warmMessages, backlogSize, true); err != nil {
+	if err := t.startWithMessages(ctx, warmTopic, warmMessages, backlogSize, true); err != nil {
 		return err
 	}
 	if err := t.stop(); err != nil {

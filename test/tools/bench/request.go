@@ -67,7 +67,7 @@ func (l *requestLoop) Close() error {
 func (t *target) connectLoops(ctx context.Context, n int32, newLoop func(int32) requestLoop) (all closedloop.Load, _ error) {
 	for number := range n {
 		l := newLoop(number)
-		l.client = remoting.NewClient(remoting.ClientOptions{Encoding: t.encoding()})
+		l.client = t.newClient()
 		l.conns, all = make([]*remoting.Conn, max(1, l.rotate)), append(all, &l)
 		var connecting errgroup.Group
 		for i := range l.conns {

@@ -118,6 +118,14 @@ const (
 	fillUnit  = fillBatch * benchQueues // fill spreads a multiple of it equally over the queues
 )
 
+// startWithMessages is startWithTopic, and then fill.
+func (t *target) startWithMessages(ctx context.Context, topic string, messages int64, size int, keys bool) error {
+	if err := t.startWithTopic(ctx, topic); err != nil {
+		return err
+	}
+	return t.fill(ctx, topic, messages, size, keys)
+}
+
 // fill adds messages to a topic in batches, round robin over the queues, and returns when all are readable.
 func (t *target) fill(ctx context.Context, topic string, messages int64, size int, keys bool) error {
 	stored, err := t.countMessages(ctx, t.broker, topic, benchQueues)

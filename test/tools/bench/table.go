@@ -17,18 +17,10 @@ func heading(target string) string {
 	return map[string]string{goName: "Go", oldName: "old Go"}[target]
 }
 
-// cells returns one cell for each target.
-func cells(targets []string, cell func(target string) string) (all []string) {
-	for _, name := range targets {
-		all = append(all, cell(name))
-	}
-	return all
-}
-
 // resultsTable has a row for each line, and below it one for each of the further metrics that the line has.
 func resultsTable(lines []line, further ...metric) compare.Table {
 	targets := targetNames(lines)
-	t := compare.Table{slices.Concat([]string{""}, cells(targets, heading), []string{"lead over Java", "target", "over old Go", "Go / limit"})}
+	t := compare.Table{slices.Concat([]string{""}, mapSlice(targets, heading), []string{"lead over Java", "target", "over old Go", "Go / limit"})}
 	for _, l := range lines {
 		for _, m := range append([]metric{valueMetric}, further...) {
 			r := result{l, m}
@@ -39,7 +31,7 @@ func resultsTable(lines []line, further ...metric) compare.Table {
 			if limit := r.leadOver(limitName); m == valueMetric && limit.rounds >= minSamples {
 				share = fmt.Sprintf("%.2f", limit.Ratio)
 			}
-			t = append(t, slices.Concat([]string{title}, cells(targets, r.text),
+			t = append(t, slices.Concat([]string{title}, mapSlice(targets, r.text),
 				[]string{r.leadOver(r.bestJava()).String(), r.verdict(), r.leadOver(oldName).String(), share}))
 		}
 	}
@@ -49,10 +41,10 @@ func resultsTable(lines []line, further ...metric) compare.Table {
 // growthTable has the CPU time per message at both ends of each curve and, if it should be flat, the largest rise.
 func growthTable(lines []line) compare.Table {
 	targets := targetNames(lines)
-	t := compare.Table{slices.Concat([]string{"CPU per message (largest rise)"}, cells(targets, heading), []string{"rounds", "target"})}
+	t := compare.Table{slices.Concat([]string{"CPU per message (largest rise)"}, mapSlice(targets, heading), []string{"rounds", "target"})}
 	for _, g := range growths(lines) {
 		title := fmt.Sprintf("%s, %s to %s", g.axis, locale.Whole(g.points[0].row.x), locale.Whole(g.points[len(g.points)-1].row.x))
-		factors := cells(targets, func(target string) string {
+		factors := mapSlice(targets, func(target string) string {
 			if g.factor(target) == 0 {
 				return ""
 			}
@@ -101,13 +93,10 @@ func notesList(lines []line) string {
 	return b.String()
 }
 
-// legend explains the columns of resultsTable.
+// legend explains the columns of resultsTable, and the titles of its rows.
 const legend = `The lead is the factor by which Go is better than the better version of Java: Go / Java for rates, and Java / Go for
 times and sizes. It needs five rounds, and has a 95% confidence interval. The limit is a server that only responds
 or, for SYNC_FLUSH, a loop of pwrite and fdatasync.
-` + loadLegend
-
-// loadLegend explains the titles of rows.
-const loadLegend = `"8 × 32" means 8 connections with 32 requests in flight on each. Messages have 1 KiB and brokers use ASYNC_FLUSH, unless a
+"8 × 32" means 8 connections with 32 requests in flight on each. Messages have 1 KiB and brokers use ASYNC_FLUSH, unless a
 row says otherwise.
 `

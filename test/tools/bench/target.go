@@ -128,12 +128,13 @@ func (t *target) startWithTopic(ctx context.Context, topic string) error {
 	return t.createTopic(ctx, topic, benchQueues)
 }
 
-// encoding returns the header encoding of the measured requests.
-func (t *target) encoding() protocol.Encoding {
+// newClient returns a client with the header encoding of the measured requests.
+func (t *target) newClient() *remoting.Client {
+	encoding := protocol.JSON
 	if t.bench.binary {
-		return protocol.Binary
+		encoding = protocol.Binary
 	}
-	return protocol.JSON
+	return remoting.NewClient(remoting.ClientOptions{Encoding: encoding})
 }
 
 func (t *target) connect(names []string) (err error) {
