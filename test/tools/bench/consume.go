@@ -159,7 +159,7 @@ func (t *target) measureOrders(ctx context.Context, messages int, consume func(g
 }
 
 // measureReceive consumes with simple consumers of the gRPC driver, which acknowledge in batches.
-func measureReceive(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
+func measureReceive(ctx context.Context, t *target, _ int) (sample, error) {
 	return t.measureOrders(ctx, receiveMessages, func(group string, r *receipts) (int64, error) {
 		cfg := driver.ConsumerConfig{Group: group, Topic: ordersTopic, Mode: driver.Pop, Invisible: invisibleTime}
 		return t.consume(ctx, cfg, consumers, r)
@@ -168,7 +168,7 @@ func measureReceive(ctx context.Context, _ *bench, t *target, _ int) (sample, er
 
 // measurePop does not use the wire driver, which never waits for its acknowledgements: a broker that falls behind with
 // them would seem faster.
-func measurePop(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
+func measurePop(ctx context.Context, t *target, _ int) (sample, error) {
 	return t.measureOrders(ctx, popMessages, func(group string, r *receipts) (int64, error) {
 		var running sync.WaitGroup
 		for range consumers {
@@ -237,13 +237,13 @@ func checkSuccess(resp *protocol.Command) error {
 func measureFilter(cfg driver.ConsumerConfig) measureFunc {
 	cfg.Topic, cfg.Instance, cfg.FromLast = ordersTopic, cfg.Group, true
 	cfg.Handle = func(*driver.Received) error { return nil }
-	return func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
+	return func(ctx context.Context, t *target, _ int) (sample, error) {
 		// An idle member registers the filter. If each pull brought it along, Java's broker would compile it each time.
 		member, err := t.driver.NewConsumer(ctx, cfg)
 		if err != nil {
 			return sample{}, err
 		}
-		s, err := t.measureLoops(ctx, benchQueues, func(queue int32) requestLoop { return filterLoop(&cfg, queue) }, b.duration)
+		s, err := t.measureLoops(ctx, benchQueues, func(queue int32) requestLoop { return filterLoop(&cfg, queue) }, t.bench.duration)
 		return s, errors.Join(err, member.Close(ctx))
 	}
 }

@@ -58,7 +58,7 @@ func connectionsPoint(conns int) row {
 	const maxInFlight, otherFiles = 100, 1000
 	inFlight := min(conns, maxInFlight)
 	r := row{title: "send, at most 100 in flight, connections: " + locale.Whole(float64(conns)), unit: perSecond}
-	r.measure = func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
+	r.measure = func(ctx context.Context, t *target, _ int) (sample, error) {
 		var files syscall.Rlimit
 		if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 			return sample{}, err
@@ -66,7 +66,7 @@ func connectionsPoint(conns int) row {
 		if needed := uint64(conns + otherFiles); files.Cur < needed {
 			return sample{}, fmt.Errorf("a process may open %d files, and needs %d: raise the limit with ulimit -n", files.Cur, needed)
 		}
-		return t.measureLoops(ctx, int32(inFlight), func(int32) requestLoop { return rotatingSends(conns / inFlight) }, b.duration)
+		return t.measureLoops(ctx, int32(inFlight), func(int32) requestLoop { return rotatingSends(conns / inFlight) }, t.bench.duration)
 	}
 	return r
 }
@@ -120,7 +120,7 @@ func groupNames(n int) (names []string) {
 }
 
 // prepareGroups creates all groups with one request, because a broker saves its whole table for each.
-func prepareGroups(ctx context.Context, _ *bench, t *target) error {
+func prepareGroups(ctx context.Context, t *target) error {
 	if err := t.startWithTopic(ctx, groupsTopic); err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func prepareGroups(ctx context.Context, _ *bench, t *target) error {
 func groupsPoint(groups int) row {
 	p := pulls{topic: groupsTopic, size: backlogSize, to: groupsMessages / benchQueues, repeat: true, groups: groupNames(groups)}
 	return row{title: "pull of one message with a commit, groups: " + locale.Whole(float64(groups)), unit: perSecond,
-		measure: func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-			return t.measureLoops(ctx, benchQueues, p.loop, b.duration)
+		measure: func(ctx context.Context, t *target, _ int) (sample, error) {
+			return t.measureLoops(ctx, benchQueues, p.loop, t.bench.duration)
 		}}
 }

@@ -28,21 +28,21 @@ const (
 	minShareOfMax = 0.95
 )
 
-func measureMemoryNeed(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
+func measureMemoryNeed(ctx context.Context, t *target, _ int) (sample, error) {
 	if t.isJava() {
-		return measureSmallestHeap(ctx, b, t)
+		return measureSmallestHeap(ctx, t)
 	}
-	if err := startBroker(ctx, b, t); err != nil {
+	if err := startBroker(ctx, t); err != nil {
 		return sample{}, err
 	}
-	anon, err := t.peakAnonRSS(func() error { return b.addRates(ctx, map[*target]float64{}, t) })
+	anon, err := t.peakAnonRSS(func() error { return t.bench.addRates(ctx, map[*target]float64{}, t) })
 	return sample{Value: anon}, err
 }
 
 // measureSmallestHeap compares smaller heaps with the default one. Each is a second JVM that alternates with the first,
 // because the machine drifts by more than 5% in the time that a JVM takes to warm up.
-func measureSmallestHeap(ctx context.Context, b *bench, t *target) (sample, error) {
-	full := defaultHeap(b.machine.MemoryBytes, 1)
+func measureSmallestHeap(ctx context.Context, t *target) (sample, error) {
+	full := defaultHeap(t.bench.machine.MemoryBytes, 1)
 	var fullGiB int
 	if _, err := fmt.Sscanf(full, "%dg", &fullGiB); err != nil {
 		return sample{}, err
@@ -54,19 +54,19 @@ func measureSmallestHeap(ctx context.Context, b *bench, t *target) (sample, erro
 	}
 	reference := withHeap(full)
 	defer reference.remove()
-	if err := b.prepare(ctx, &heapTrial, reference); err != nil {
+	if err := t.bench.prepare(ctx, &heapTrial, reference); err != nil {
 		return sample{}, err
 	}
 	var notes []string
 	heap, err := searchHeap(fullGiB<<10, func(heap int) (bool, error) {
 		small := withHeap(fmt.Sprint(heap, "m"))
 		defer small.remove()
-		share, anon, err := b.tryHeap(ctx, reference, small)
+		share, anon, err := t.bench.tryHeap(ctx, reference, small)
 		if err != nil {
 			fmt.Fprintf(os.Stderr, "heap: %s failed: %v\n", small.heap, err)
 			notes = append(notes, "failed with -Xmx"+small.heap)
 			small.remove()
-			err = b.addRates(ctx, map[*target]float64{}, reference) // if that fails too, the heap was not the cause
+			err = t.bench.addRates(ctx, map[*target]float64{}, reference) // if that fails too, the heap was not the cause
 			return false, err
 		}
 		note := fmt.Sprintf("kept %.0f%% of its rate with -Xmx%s (anonymous RSS %.0f MB)", 100*share, small.heap, anon)

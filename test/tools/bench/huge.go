@@ -84,7 +84,8 @@ func (h hugeBacklog) checkSpace(used, available int64) error {
 		"free some space, choose another disk with -dir, or fewer messages with -huge", float64(needed)/1e9, float64(max(0, room))/1e9)
 }
 
-func measureHugeBacklog(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
+func measureHugeBacklog(ctx context.Context, t *target, _ int) (sample, error) {
+	b := t.bench
 	h := planBacklog(b.huge, b.machine.MemoryBytes)
 	var disk unix.Statfs_t
 	if err := unix.Statfs(b.dir, &disk); err != nil {
@@ -98,7 +99,7 @@ func measureHugeBacklog(ctx context.Context, b *bench, t *target, _ int) (sample
 	}
 	var s sample
 	anon, err := t.peakAnonRSS(func() (err error) {
-		s, err = h.fillAndDrain(ctx, b, t)
+		s, err = h.fillAndDrain(ctx, t)
 		return err
 	})
 	if err != nil {
@@ -135,11 +136,11 @@ func measureHugeBacklog(ctx context.Context, b *bench, t *target, _ int) (sample
 }
 
 // fillAndDrain returns the sample of the drain, and with it those of the sends.
-func (h hugeBacklog) fillAndDrain(ctx context.Context, b *bench, t *target) (s sample, err error) {
-	if err := h.warmUp(ctx, b, t); err != nil {
+func (h hugeBacklog) fillAndDrain(ctx context.Context, t *target) (s sample, err error) {
+	if err := h.warmUp(ctx, t); err != nil {
 		return s, err
 	}
-	before, err := t.probeSends(ctx, h.size, func() error { return sleep(ctx, 10*b.duration) })
+	before, err := t.probeSends(ctx, h.size, func() error { return sleep(ctx, 10*t.bench.duration) })
 	if err != nil {
 		return s, err
 	}
@@ -149,10 +150,10 @@ func (h hugeBacklog) fillAndDrain(ctx context.Context, b *bench, t *target) (s s
 			return s, err
 		}
 	}
-	if err := h.warmUp(ctx, b, t); err != nil { // minutes of batches have changed what the JVM compiles
+	if err := h.warmUp(ctx, t); err != nil { // minutes of batches have changed what the JVM compiles
 		return s, err
 	}
-	first := min(int64(10*b.duration.Seconds()*pacedRate), h.messages/2) / fillUnit * fillBatch // of each queue
+	first := min(int64(10*t.bench.duration.Seconds()*pacedRate), h.messages/2) / fillUnit * fillBatch // of each queue
 	paced, _, err := t.probePulls(ctx, pulls{topic: hugeTopic, size: h.size, to: first, rate: pacedRate}, 0)
 	if err != nil {
 		return s, err
@@ -177,16 +178,16 @@ func latencyGrowth(before, after sample) sample {
 }
 
 // warmUp runs the sends and the pulls of the drain, on a few messages of another topic.
-func (h hugeBacklog) warmUp(ctx context.Context, b *bench, t *target) error {
+func (h hugeBacklog) warmUp(ctx context.Context, t *target) error {
 	const messages = 100 * fillUnit
 	if err := t.startWithMessages(ctx, warmTopic, messages, h.size, false); err != nil {
 		return err
 	}
-	measure := func(ctx context.Context, b *bench, t *target, _ int) (s sample, err error) {
-		s, _, err = t.probePulls(ctx, pulls{topic: warmTopic, size: h.size, to: messages / benchQueues, repeat: true}, b.duration)
+	measure := func(ctx context.Context, t *target, _ int) (s sample, err error) {
+		s, _, err = t.probePulls(ctx, pulls{topic: warmTopic, size: h.size, to: messages / benchQueues, repeat: true}, t.bench.duration)
 		return s, err
 	}
-	return b.warmUp(ctx, &row{name: "huge-drain", measure: measure}, t)
+	return t.bench.warmUp(ctx, &row{name: "huge-drain", measure: measure}, t)
 }
 
 // drain pulls the backlog as fast as possible, from an offset of each queue. Its CPU time includes that of the sends.

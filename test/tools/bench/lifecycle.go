@@ -29,7 +29,7 @@ var millionStage = memoryStage("million", "1,000,000 messages", fillMillion)
 var queuesStage = memoryStage("queues", "5,000 queues", fillQueues)
 
 // measureBoot starts the broker on an empty directory.
-func measureBoot(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
+func measureBoot(ctx context.Context, t *target, _ int) (sample, error) {
 	defer t.remove()
 	err := t.start(ctx)
 	return sample{Value: float64(t.broker.Boot.Microseconds()) / 1000}, err
@@ -42,7 +42,7 @@ const (
 
 // prepareRecovery fills a broker with a GiB and kills it. It saves the checkpoint file, so that every round
 // recovers from the same state.
-func prepareRecovery(ctx context.Context, _ *bench, t *target) error {
+func prepareRecovery(ctx context.Context, t *target) error {
 	if err := t.startWithMessages(ctx, benchTopic, recoveryMessages, recoverySize, true); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (t *target) restoreCheckpoint() error {
 
 // measureRecovery measures the time from starting the killed broker until all messages are readable, and kills
 // it again.
-func measureRecovery(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
+func measureRecovery(ctx context.Context, t *target, _ int) (sample, error) {
 	if err := t.restoreCheckpoint(); err != nil {
 		return sample{}, err
 	}
@@ -133,7 +133,7 @@ func fillQueues(ctx context.Context, t *target) error {
 // memoryStage measures the RSS of a broker that fill has filled. Each round starts a new one, because memory use varies
 // between starts. Java is left out, because a JVM's RSS is mostly the heap that it was given; see heapStage.
 func memoryStage(name, content string, fill func(ctx context.Context, t *target) error) stage {
-	measure := func(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
+	measure := func(ctx context.Context, t *target, _ int) (sample, error) {
 		defer t.remove()
 		if err := t.start(ctx); err != nil {
 			return sample{}, err

@@ -59,11 +59,11 @@ func bareDisk(_ context.Context, b *bench) (*target, error) {
 }
 
 // measureDisk measures the bare disk's equivalent of a load.
-func (t *target) measureDisk(ctx context.Context, l load, length time.Duration) (sample, error) {
+func (t *target) measureDisk(ctx context.Context, l load) (sample, error) {
 	record := protocol.Message{Topic: benchTopic, Body: make([]byte, l.size), Properties: "WAIT\x01true\x02"}
 	inFlight := l.conns * l.window * max(1, l.batch)
 	var c results.Calibration
-	err := calibrate.MeasureSyncs(ctx, t.disk, int64(inFlight*record.Size()), length, &c)
+	err := calibrate.MeasureSyncs(ctx, t.disk, int64(inFlight*record.Size()), t.bench.duration, &c)
 	p50, p99 := time.Duration(c.SyncP50)*time.Microsecond, time.Duration(c.SyncP99)*time.Microsecond
 	return sample{Value: c.SyncsPerSec * float64(inFlight), P50: p50, P99: p99}, err
 }

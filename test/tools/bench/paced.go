@@ -28,8 +28,8 @@ var everydayStage = stage{
 func pacedRows(rate int) []row {
 	name := fmt.Sprint("paced-", rate)
 	title := fmt.Sprintf("send and consume at %s/s, ", formatNumber(float64(rate), 0))
-	measure := func(ctx context.Context, b *bench, t *target, round int) (sample, error) {
-		cpu, latencies, err := t.measurePaced(ctx, rate, b.duration, round)
+	measure := func(ctx context.Context, t *target, round int) (sample, error) {
+		cpu, latencies, err := t.measurePaced(ctx, rate, round)
 		if err != nil {
 			return sample{}, err
 		}
@@ -45,8 +45,8 @@ func pacedRows(rate int) []row {
 
 // measurePaced sends messages of 1 KiB at random times, which depend only on the round, and consumes them with a held pull for
 // each queue. It returns the CPU time per message, and the sorted times from each send to its delivery.
-func (t *target) measurePaced(ctx context.Context, rate int, length time.Duration, round int) (time.Duration, []time.Duration, error) {
-	messages := int(float64(rate) * length.Seconds())
+func (t *target) measurePaced(ctx context.Context, rate, round int) (time.Duration, []time.Duration, error) {
+	messages := int(float64(rate) * t.bench.duration.Seconds())
 	r, start := newReceipts(messages), time.Now()
 	latencies := make([]time.Duration, 0, messages)
 	consumer, producer := t.newClient(), t.newClient()
@@ -156,7 +156,7 @@ func (t *target) followQueue(ctx context.Context, client *remoting.Client, queue
 }
 
 // measureIdle measures the CPU time of a broker that only holds pulls, for so long that each of them times out once.
-func measureIdle(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
+func measureIdle(ctx context.Context, t *target, _ int) (sample, error) {
 	const held = 1000
 	r := newReceipts(1)
 	defer r.end()

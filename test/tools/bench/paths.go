@@ -64,13 +64,11 @@ var replicationStage = stage{
 	},
 }
 
-type measureFunc = func(ctx context.Context, b *bench, t *target, round int) (sample, error)
-
 func pathRow(name, title string, u unit, measure measureFunc) row {
 	return row{name: name, title: title, unit: u, goal: goal{value: 2}, warm: true, measure: measure}
 }
 
-func preparePaths(ctx context.Context, _ *bench, t *target) error {
+func preparePaths(ctx context.Context, t *target) error {
 	if err := t.startWithOrders(ctx, popMessages); err != nil {
 		return err
 	}
@@ -78,7 +76,7 @@ func preparePaths(ctx context.Context, _ *bench, t *target) error {
 }
 
 // prepareProxy leaves the target with the gRPC driver.
-func prepareProxy(ctx context.Context, _ *bench, t *target) error {
+func prepareProxy(ctx context.Context, t *target) error {
 	if err := t.startWithOrders(ctx, receiveMessages); err != nil {
 		return err
 	}
@@ -100,9 +98,9 @@ func (t *target) useGRPC(endpoints []string) error {
 }
 
 // prepareReplication returns when the master acknowledges sends, and has shown that it waits for its slave.
-func prepareReplication(ctx context.Context, b *bench, t *target) error {
+func prepareReplication(ctx context.Context, t *target) error {
 	const probeTopic = "probe"
-	if err := startBroker(ctx, b, t); err != nil {
+	if err := startBroker(ctx, t); err != nil {
 		return err
 	}
 	if err := t.createTopic(ctx, probeTopic, 1); err != nil {
@@ -128,15 +126,15 @@ func prepareReplication(ctx context.Context, b *bench, t *target) error {
 // measureStored measures sends, and checks that the topic has grown by exactly the acknowledged messages on every
 // broker. That also shows that each transaction was committed.
 func measureStored(l load) measureFunc {
-	return func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
+	return func(ctx context.Context, t *target, _ int) (sample, error) {
 		if t.name == limitName {
-			return t.measureSends(ctx, l, b.duration)
+			return t.measureSends(ctx, l)
 		}
 		before, err := t.countMessages(ctx, t.broker, benchTopic, benchQueues)
 		if err != nil {
 			return sample{}, err
 		}
-		s, err := t.measureSends(ctx, l, b.duration)
+		s, err := t.measureSends(ctx, l)
 		if err != nil {
 			return s, err
 		}

@@ -34,7 +34,7 @@ const (
 
 // prepareBacklog fills the broker, restarts it, and warms it up with pulls. In between it drops the log from
 // the page cache, which is only possible for pages that no process has mapped.
-func prepareBacklog(ctx context.Context, b *bench, t *target) error {
+func prepareBacklog(ctx context.Context, t *target) error {
 	if err := t.startWithMessages(ctx, coldTopic, coldMessages, backlogSize, false); err != nil {
 		return err
 	}
@@ -51,15 +51,15 @@ func prepareBacklog(ctx context.Context, b *bench, t *target) error {
 		return err
 	}
 	// A cold read cannot be repeated, so its code is warmed up on the other topic.
-	return b.warmUp(ctx, &row{name: "pull-cold", measure: pullWarm}, t)
+	return t.bench.warmUp(ctx, &row{name: "pull-cold", measure: pullWarm}, t)
 }
 
 // pullCold pulls this round's part of the cold topic, once. It is cold for this kernel; a disk or a hypervisor may still
 // have it in a cache. The log is small enough for both brokers to assume that it is in memory, and to return 32 messages
 // for each pull.
-func pullCold(ctx context.Context, b *bench, t *target, round int) (sample, error) {
+func pullCold(ctx context.Context, t *target, round int) (sample, error) {
 	const perQueue = coldMessages / benchQueues
-	from, to := int64(perQueue*round/b.rounds), int64(perQueue*(round+1)/b.rounds)
+	from, to := int64(perQueue*round/t.bench.rounds), int64(perQueue*(round+1)/t.bench.rounds)
 	if err := dropCache(t.dir); err != nil { // drops what earlier rounds have read ahead
 		return sample{}, err
 	}
@@ -72,8 +72,8 @@ func pullCold(ctx context.Context, b *bench, t *target, round int) (sample, erro
 }
 
 // pullWarm pulls the warm topic over and over.
-func pullWarm(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-	return t.measureLoops(ctx, benchQueues, pulls{topic: warmTopic, size: backlogSize, to: warmMessages / benchQueues, repeat: true}.loop, b.duration)
+func pullWarm(ctx context.Context, t *target, _ int) (sample, error) {
+	return t.measureLoops(ctx, benchQueues, pulls{topic: warmTopic, size: backlogSize, to: warmMessages / benchQueues, repeat: true}.loop, t.bench.duration)
 }
 
 // pulls read the same range of each queue of a topic.
@@ -135,8 +135,8 @@ func (p pulls) loop(queue int32) requestLoop {
 }
 
 // measureLookup queries random messages of the warm topic by key.
-func measureLookup(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-	return t.measureLoops(ctx, 8, lookupLoop, b.duration)
+func measureLookup(ctx context.Context, t *target, _ int) (sample, error) {
+	return t.measureLoops(ctx, 8, lookupLoop, t.bench.duration)
 }
 
 func lookupLoop(int32) requestLoop {

@@ -55,7 +55,7 @@ type stage struct {
 	discards bool // no row reads what an earlier measurement has written, so the commit log's old files are emptied after each
 
 	limit   func(ctx context.Context, b *bench) (*target, error)
-	prepare func(ctx context.Context, b *bench, t *target) error // called once for each broker, before the first round
+	prepare func(ctx context.Context, t *target) error // called once for each broker, before the first round
 	rows    []row
 }
 
@@ -75,9 +75,11 @@ type row struct {
 
 	// A row has either measure or from. measure takes one measurement on one target. from names an earlier row of the stage,
 	// whose samples bring those of this row along, in sample.derived.
-	measure func(ctx context.Context, b *bench, t *target, round int) (sample, error)
+	measure measureFunc
 	from    string
 }
+
+type measureFunc = func(ctx context.Context, t *target, round int) (sample, error)
 
 // warmUpRound is the round of the measurements that warm a target up.
 const warmUpRound = -1

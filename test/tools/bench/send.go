@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"time"
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/calibrate/closedloop"
@@ -43,13 +42,13 @@ var syncStage = stage{
 // sendRow returns a row that measures sends.
 func sendRow(name, title string, l load, g goal) row {
 	return row{name: name, title: "send, " + title, unit: perSecond, goal: g, limited: true, warm: true,
-		measure: func(ctx context.Context, b *bench, t *target, _ int) (sample, error) {
-			return t.measureSends(ctx, l, b.duration)
+		measure: func(ctx context.Context, t *target, _ int) (sample, error) {
+			return t.measureSends(ctx, l)
 		}}
 }
 
 // startBroker prepares a stage whose rows share the broker.
-func startBroker(ctx context.Context, _ *bench, t *target) error {
+func startBroker(ctx context.Context, t *target) error {
 	return t.startWithTopic(ctx, benchTopic)
 }
 
@@ -77,9 +76,9 @@ func (l load) topic() string {
 }
 
 // measureSends measures a load, or the limit's equivalent of it.
-func (t *target) measureSends(ctx context.Context, l load, length time.Duration) (sample, error) {
+func (t *target) measureSends(ctx context.Context, l load) (sample, error) {
 	if t.disk != nil {
-		return t.measureDisk(ctx, l, length)
+		return t.measureDisk(ctx, l)
 	}
 	cfg := driver.ProducerConfig{Group: "bench", Topic: l.topic(), TopicCount: l.topics, MaxInFlight: l.window}
 	cfg.Transaction = l.transaction != driver.TxNone
@@ -92,7 +91,7 @@ func (t *target) measureSends(ctx context.Context, l load, length time.Duration)
 	if err != nil {
 		return sample{}, err
 	}
-	return t.measureLoad(ctx, senders, length)
+	return t.measureLoad(ctx, senders, t.bench.duration)
 }
 
 // messages returns the endless source of the load's messages.

@@ -199,7 +199,7 @@ func (b *bench) prepare(ctx context.Context, s *stage, t *target) error {
 		return err
 	}
 	if s.prepare != nil && t.name != limitName {
-		if err := s.prepare(ctx, b, t); err != nil {
+		if err := s.prepare(ctx, t); err != nil {
 			return err
 		}
 	}
@@ -233,7 +233,7 @@ func (b *bench) warmUp(ctx context.Context, r *row, t *target) error {
 		go func() { isWarm <- runner.AwaitWarm(warming, cluster) }()
 	}
 	for over := false; !over; over = len(isWarm) > 0 {
-		if _, err := r.measure(ctx, b, t, warmUpRound); err != nil {
+		if _, err := r.measure(ctx, t, warmUpRound); err != nil {
 			return err
 		}
 		if err := t.discardLog(ctx); err != nil || !t.isJava() {
@@ -258,7 +258,7 @@ func (b *bench) addSample(ctx context.Context, lines []line, l *line, t *target,
 		return err
 	}
 	t.label = fmt.Sprintf("%s.%d", l.row.name, round+1)
-	s, err := l.row.measure(ctx, b, t, round)
+	s, err := l.row.measure(ctx, t, round)
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ const (
 // lateness. The CPU time covers a message's whole life: send, scheduling, delivery and pull.
 //
 // How far ahead the due time must lie is learned from the previous measurement. A measurement for which that was too little is repeated.
-func measureTimers(ctx context.Context, _ *bench, t *target, _ int) (s sample, err error) {
+func measureTimers(ctx context.Context, t *target, _ int) (s sample, err error) {
 	const attempts = 3
 	for range attempts {
 		if s, err = t.measureTimersOnce(ctx); err != nil || !s.Invalid {

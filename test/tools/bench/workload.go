@@ -36,7 +36,7 @@ type workloadResult struct {
 // workloadStage runs a workload of the library as `rmqbench run` does: at full length, and as an open loop.
 func workloadStage(workload string, wanted ...workloadResult) stage {
 	s := stage{name: workload + ".yaml", long: true, oneJava: true}
-	s.prepare = func(ctx context.Context, _ *bench, t *target) error {
+	s.prepare = func(ctx context.Context, t *target) error {
 		plan, err := workloads.Load(workload, workloads.Options{})
 		if err != nil {
 			return err
@@ -48,7 +48,7 @@ func workloadStage(workload string, wanted ...workloadResult) stage {
 		s.rows = append(s.rows, row{name: w.row, title: "`" + s.name + "`: " + w.title, unit: w.unit, from: wanted[0].row})
 	}
 	s.rows[0].from, s.rows[0].warm = "", true
-	s.rows[0].measure = func(ctx context.Context, _ *bench, t *target, _ int) (sample, error) {
+	s.rows[0].measure = func(ctx context.Context, t *target, _ int) (sample, error) {
 		record, err := t.runWorkload(ctx, workload)
 		if err != nil {
 			return sample{}, err
