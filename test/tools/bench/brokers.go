@@ -92,22 +92,49 @@ var (
 )
 
 var experiments = []experiment{
-	{"everyday", "1,000 messages a second", "CPU time per message at 1,000/s", "at 1,000 messages a second", "memory",
-		[]entrant{singleRocketMQ, singleRefbroker, singleKafka, singleRabbitMQ, singleArtemis, singleActiveMQ}, []column{
+	{
+		name:       "everyday",
+		title:      "1,000 messages a second",
+		panel:      "CPU time per message at 1,000/s",
+		situation:  "at 1,000 messages a second",
+		durability: "memory",
+		entrants:   []entrant{singleRocketMQ, singleRefbroker, singleKafka, singleRabbitMQ, singleArtemis, singleActiveMQ},
+		columns: []column{
 			cpuColumn,
 			{"steady.send.p50", "send p50", results.Lower, locale.Micros[float64]},
 			{"steady.send.p99", "send p99", results.Lower, locale.Micros[float64]},
 			{"steady.receive.p99", "end-to-end p99", results.Lower, locale.Micros[float64]},
-		}, nil},
-	{"single", "Single messages at full speed", "Delivered rate, single messages", "with single messages at full speed", "memory",
-		[]entrant{singleRocketMQ, singleRefbroker, singleRabbitMQ, singleArtemis, singleActiveMQ}, throughputColumns, atFullSpeed},
-	{"batches", "Batches at full speed", "Delivered rate, batches", "with batches at full speed", "memory",
-		[]entrant{singleRocketMQ, singleRefbroker, singleKafka}, throughputColumns, atFullSpeed},
-	{"failover", "A master is killed", "Outage for producers", "after a master is killed", "replicated",
-		[]entrant{replicatedRocketMQ, replicatedRefbroker, replicatedKafka, replicatedRabbitMQ, replicatedArtemis}, []column{
+		},
+	}, {
+		name:       "single",
+		title:      "Single messages at full speed",
+		panel:      "Delivered rate, single messages",
+		situation:  "with single messages at full speed",
+		durability: "memory",
+		entrants:   []entrant{singleRocketMQ, singleRefbroker, singleRabbitMQ, singleArtemis, singleActiveMQ},
+		columns:    throughputColumns,
+		expected:   atFullSpeed,
+	}, {
+		name:       "batches",
+		title:      "Batches at full speed",
+		panel:      "Delivered rate, batches",
+		situation:  "with batches at full speed",
+		durability: "memory",
+		entrants:   []entrant{singleRocketMQ, singleRefbroker, singleKafka},
+		columns:    throughputColumns,
+		expected:   atFullSpeed,
+	}, {
+		name:       "failover",
+		title:      "A master is killed",
+		panel:      "Outage for producers",
+		situation:  "after a master is killed",
+		durability: "replicated",
+		entrants:   []entrant{replicatedRocketMQ, replicatedRefbroker, replicatedKafka, replicatedRabbitMQ, replicatedArtemis},
+		columns: []column{
 			{"kill.client", "outage for producers", results.Lower, locale.Micros[float64]},
 			{"kill.consume", "outage for consumers", results.Lower, locale.Micros[float64]},
-		}, nil},
+		},
+	},
 }
 
 // featureEntrants has the forms in which each system's features are tried. Forms with the same name share a column.
