@@ -33,11 +33,10 @@ func newCleanup(s *state) *cobra.Command {
 }
 
 func (s *state) cleanup(ctx context.Context, f *runFlags) error {
-	opt, err := s.baseOptions()
+	opt, err := s.baseOptions(f)
 	if err != nil {
 		return err
 	}
-	opt.Profile, opt.Set, opt.DryRun = f.profile, f.set, f.dryRun
 	done, err := runner.Cleanup(ctx, opt)
 	if len(done) == 0 && err == nil {
 		return s.printf("No killed run has left anything on this cluster.\n")

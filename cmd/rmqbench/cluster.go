@@ -331,11 +331,10 @@ func (s *state) clusterUp(name, dir string, f *upFlags) error {
 				"put a secret key into %s, and other secrets into a profile file", path, runner.SecretKeyEnv)
 		}
 	}
-	o, err := s.baseOptions()
+	o, err := s.baseOptions(&runFlags{profile: name, set: f.set})
 	if err != nil {
 		return err
 	}
-	o.Profile, o.Set = name, f.set
 	p, opt, err := runner.PrepareCluster(o)
 	if err != nil {
 		return err

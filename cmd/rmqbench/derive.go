@@ -63,11 +63,10 @@ func (s *state) deriveWorkload(ctx context.Context, d *deriveFlags, f *runFlags,
 			return strings.TrimSuffix(filepath.Base(file), ".yaml") + "." + topic + ".jsonl"
 		}
 	}
-	opt, err := s.baseOptions()
+	opt, err := s.baseOptions(f)
 	if err != nil {
 		return err
 	}
-	opt.Profile, opt.Set = f.profile, f.set
 	s.logf("Reading at most %d requests a second; the sample ends at about %d messages or %d MiB.\n",
 		derive.RequestsPerSecond, derive.MaxSampleMessages, derive.MaxSampleBytes>>20)
 	r, err := runner.Derive(ctx, opt, cfg)

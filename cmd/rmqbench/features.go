@@ -44,11 +44,10 @@ func newFeatures(s *state) *cobra.Command {
 }
 
 func (s *state) features(f *runFlags) error {
-	opt, err := s.baseOptions()
+	opt, err := s.baseOptions(f)
 	if err != nil {
 		return err
 	}
-	opt.Set, opt.DryRun = f.set, f.dryRun
 	jobs, err := runner.PrepareFeatures(opt, commaList(f.profile))
 	if err != nil {
 		return err

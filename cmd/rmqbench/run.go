@@ -151,11 +151,12 @@ func (s *state) run(workload string, f *runFlags) error {
 	return p.worst
 }
 
-// baseOptions returns the options that come from the process and its environment.
-func (s *state) baseOptions() (runner.Options, error) {
+// baseOptions returns the options that come from the process, its environment, and the flags that describe the target.
+func (s *state) baseOptions(f *runFlags) (runner.Options, error) {
 	node, err := selfCommand("node")
 	calibration, _ := calibrate.File(s.getenv) // without a cache directory, runs have no calibration
 	return runner.Options{
+		Profile: f.profile, Driver: f.driver, Set: f.set, DryRun: f.dryRun,
 		Credentials: runner.Credentials{SecretKey: s.getenv(runner.SecretKeyEnv)}, Calibration: calibration,
 		NodeCommand: node, NodeSchema: cli.Schema{}, Download: s.mayDownload, Notice: s.note,
 		EndLoad: s.stop.loadEnded, Abort: s.stop.abort, BeforeExit: s.stop.beforeExit, History: s.runs, Confirm: s.confirm, Verbose: s.verbose,
@@ -163,12 +164,12 @@ func (s *state) baseOptions() (runner.Options, error) {
 }
 
 func (s *state) runOptions(workload string, f *runFlags) (runner.Options, error) {
-	o, err := s.baseOptions()
+	o, err := s.baseOptions(f)
 	if err != nil {
 		return o, err
 	}
-	o.Workload, o.Profile, o.Driver, o.Out, o.Data, o.Set = workload, f.profile, f.driver, f.out, f.data, f.set
-	o.Created, o.DryRun, o.Pprof = f.page.follow, f.dryRun, f.pprof
+	o.Workload, o.Out, o.Data = workload, f.out, f.data
+	o.Created, o.Pprof = f.page.follow, f.pprof
 	if err := cmp.Or(f.check(), f.fleet.configure(&o)); err != nil {
 		return o, usageError(err)
 	}

@@ -58,11 +58,11 @@ func newValidate(s *state) *cobra.Command {
 
 // checkWorkload returns the plan of a workload, and the warnings about it as lines.
 func (s *state) checkWorkload(workload string, f *runFlags) (*workloads.Plan, i18n.Message, error) {
-	o, err := s.baseOptions()
+	o, err := s.baseOptions(f)
 	if err != nil {
 		return nil, i18n.None, err
 	}
-	o.Workload, o.Profile, o.Driver, o.Set = workload, f.profile, f.driver, f.set
+	o.Workload = workload
 	plan, warnings, err := runner.Validate(o)
 	var b i18n.Builder
 	b.Printf("%s", asLines(warnings))
