@@ -36,11 +36,11 @@ var (
 var userCommands = []command{
 	{name: "createUser", summary: "create a user", flags: slices.Concat(brokerOrAllFlags, flags{
 		usernameFlag, {"p", "password", "the user's password, the secret key of clients", required}, userTypeFlag,
-	}), run: createUser},
+	}), run: putUserCommand("create", admin.Client.CreateUser)},
 	{name: "updateUser", summary: "change a user; omitted settings are kept", flags: slices.Concat(brokerOrAllFlags, flags{
 		usernameFlag, {"p", "password", "another password", anyOf}, {"t", "userType", userTypeFlag.usage, anyOf},
 		{"s", "userStatus", "enable or disable", anyOf},
-	}), run: updateUser},
+	}), run: putUserCommand("update", admin.Client.UpdateUser)},
 	{name: "deleteUser", summary: "delete a user with the access control list", flags: slices.Concat(brokerOrAllFlags, flags{usernameFlag}), run: deleteUser},
 	{name: "getUser", summary: "show a user, with the password", flags: slices.Concat(brokerOrMastersFlags, flags{{"u", "username", "name of the user", 0}}), run: getUser},
 	{name: "listUser", summary: "show users, with their passwords", flags: slices.Concat(brokerOrMastersFlags, flags{
@@ -81,24 +81,17 @@ var userCommands = []command{
 	}), run: updateGlobalWhiteAddr},
 }
 
-func createUser(c *invocation) error {
-	if err := c.checkChoices("t", "Super", "Normal"); err != nil {
-		return err
+// putUserCommand returns a command that creates or updates a user.
+func putUserCommand(verb string, put func(admin.Client, context.Context, *protocol.UserInfo) error) func(*invocation) error {
+	return func(c *invocation) error {
+		if err := cmp.Or(c.checkChoices("t", "Super", "Normal"), c.checkChoices("s", "enable", "disable")); err != nil {
+			return err
+		}
+		user := protocol.UserInfo{Username: c.options["u"], Password: c.options["p"], UserType: c.options["t"], UserStatus: c.options["s"]}
+		return c.forTargets(true, func(addr string) error {
+			return c.confirm(put(c.node(addr), c.ctx, &user), "%s user to %s success.\n", verb, addr)
+		})
 	}
-	user := protocol.UserInfo{Username: c.options["u"], Password: c.options["p"], UserType: c.options["t"]}
-	return c.forTargets(true, func(addr string) error {
-		return c.confirm(c.node(addr).CreateUser(c.ctx, &user), "create user to %s success.\n", addr)
-	})
-}
-
-func updateUser(c *invocation) error {
-	if err := cmp.Or(c.checkChoices("t", "Super", "Normal"), c.checkChoices("s", "enable", "disable")); err != nil {
-		return err
-	}
-	user := protocol.UserInfo{Username: c.options["u"], Password: c.options["p"], UserType: c.options["t"], UserStatus: c.options["s"]}
-	return c.forTargets(true, func(addr string) error {
-		return c.confirm(c.node(addr).UpdateUser(c.ctx, &user), "update user to %s success.\n", addr)
-	})
 }
 
 func deleteUser(c *invocation) error {

@@ -19,10 +19,7 @@ var optionalTargetFlags = flags{
 	{"c", "cluster", "the brokers of this cluster; default: all that the name servers know", 0},
 }
 
-var (
-	coldGroupFlag = flag{"g", "consumerGroup", "consumer group", required}
-	intervalFlag  = flag{"i", "interval", "repeat at this interval in seconds, until interrupted", int32Value}
-)
+var intervalFlag = flag{"i", "interval", "repeat at this interval in seconds, until interrupted", int32Value}
 
 var brokerCommands = []command{
 	{name: "updateBrokerConfig", summary: "change a setting of brokers", flags: slices.Concat(brokerOrClusterFlags, flags{
@@ -55,9 +52,9 @@ var brokerCommands = []command{
 	}, run: getBrokerEpoch},
 	{name: "getColdDataFlowCtrInfo", summary: "show the cold data reads of groups, and their limits", flags: brokerOrClusterFlags, run: getColdReads},
 	{name: "updateColdDataFlowCtrGroupConfig", summary: "limit the cold data reads of a group", flags: slices.Concat(brokerOrClusterFlags, flags{
-		coldGroupFlag, {"v", "threshold", "bytes per flow control interval", required | int64Value},
+		consumerGroupFlag, {"v", "threshold", "bytes per flow control interval", required | int64Value},
 	}), run: limitColdReads},
-	{name: "removeColdDataFlowCtrGroupConfig", summary: "remove the limit on the cold data reads of a group", flags: slices.Concat(brokerOrClusterFlags, flags{coldGroupFlag}), run: unlimitColdReads},
+	{name: "removeColdDataFlowCtrGroupConfig", summary: "remove the limit on the cold data reads of a group", flags: slices.Concat(brokerOrClusterFlags, flags{consumerGroupFlag}), run: unlimitColdReads},
 	{name: "setCommitLogReadAheadMode", summary: "set the read-ahead mode of the commit log", flags: slices.Concat(brokerOrClusterFlags, flags{
 		{"m", "commitLogReadAheadMode", "0: read ahead, 1: random access", required},
 	}), run: setReadAhead},

@@ -49,7 +49,7 @@ var messageCommands = []command{
 	}, run: queryMsgByUniqueKey},
 	{name: "queryMsgByOffset", summary: "show the message at an offset of a queue", flags: flags{
 		topicFlag,
-		{"b", "brokerName", "name of the broker", required},
+		brokerNameFlag,
 		{"i", "queueId", "queue id", required | int64Value},
 		{"o", "offset", "offset in the queue", required | int64Value},
 		bodyFormatFlag,
@@ -352,7 +352,7 @@ func trackError(err error) (state, reason string) {
 	if protocol.IsResponseError(err, protocol.RespConsumerNotOnline) {
 		state = "NOT_ONLINE"
 	}
-	if no := (*protocol.ResponseError)(nil); errors.As(err, &no) {
+	if no, ok := errors.AsType[*protocol.ResponseError](err); ok {
 		return state, fmt.Sprintf("CODE:%d DESC:%s", no.Code, no.Remark)
 	}
 	return state, err.Error()
