@@ -11,13 +11,14 @@ import (
 	"testing/fstest"
 
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 )
 
 // TestCannotStart checks the one error for each reason why a load cannot start. newLaptop checks that nothing stays.
 func TestCannotStart(t *testing.T) {
 	t.Run("no kubeconfig", func(t *testing.T) {
 		l := newLaptop(t, tester)
-		must(t, os.Remove(l.file("kubeconfig")))
+		harness.Must(t, os.Remove(l.file("kubeconfig")))
 		l.start("run", "steady.yaml")
 		l.expectError(exitUsage, "kubeconfig")
 	})
@@ -56,7 +57,7 @@ func TestCannotStart(t *testing.T) {
 	})
 	t.Run("version mismatch", func(t *testing.T) {
 		l := newLaptop(t, tester)
-		must(t, shared.loadImage("localhost/rmqbench:other", otherBuild(t)))
+		harness.Must(t, shared.loadImage("localhost/rmqbench:other", otherBuild(t)))
 		l.start("run", "steady.yaml", "--image", "localhost/rmqbench:other")
 		l.expectError(exitUsage, "build both from one commit")
 	})
@@ -73,7 +74,7 @@ func TestCannotStart(t *testing.T) {
 func otherBuild(t *testing.T) image {
 	const name = "usr/local/bin/rmqbench"
 	program, err := os.ReadFile(shared.file("image/" + name))
-	must(t, err)
+	harness.Must(t, err)
 	program = regexp.MustCompile(`vcs\.revision=[0-9a-f]{8}`).ReplaceAll(program, []byte("vcs.revision=00000000"))
 	return image{files: fstest.MapFS{name: {Data: append(program, 0), Mode: 0o755}}, config: built.config}
 }
@@ -112,7 +113,7 @@ func TestCutShort(t *testing.T) {
 		l := newLaptop(t, tester)
 		l.start("run", "steady.yaml")
 		l.awaitLoad()
-		must(t, l.cmd.Process.Kill())
+		harness.Must(t, l.cmd.Process.Kill())
 		l.wait()
 		l.expectIncomplete()
 	})
@@ -133,12 +134,12 @@ func evict(t *testing.T, selector string) {
 	cmd := shared.kubectl("create", "--raw", "/api/v1/namespaces/"+namespace+"/pods/"+pod+"/eviction", "--filename", "-")
 	cmd.Stdin = strings.NewReader(fmt.Sprintf(`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": %q}}`, pod))
 	_, err := output(cmd)
-	must(t, err)
+	harness.Must(t, err)
 }
 
 // kill sends SIGKILL to a pod's container, without telling Kubernetes.
 func kill(t *testing.T, selector string) {
 	id := strings.TrimPrefix(podField(t, selector, ".status.containerStatuses[0].containerID"), "containerd://")
 	_, err := output(shared.ctr("tasks", "kill", "--signal", "SIGKILL", id))
-	must(t, err)
+	harness.Must(t, err)
 }

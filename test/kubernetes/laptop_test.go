@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 )
 
 // The service accounts whose tokens rmqbench is given.
@@ -53,16 +54,16 @@ func newLaptop(t *testing.T, account string) *laptop {
 	t.Helper()
 	name := strings.ReplaceAll(t.Name(), "/", "-")
 	l := &laptop{t: t, dir: shared.file(name), end: make(chan struct{})}
-	must(t, os.Mkdir(l.dir, 0o755))
+	harness.Must(t, os.Mkdir(l.dir, 0o755))
 	var err error
 	l.api, err = shared.openRelay(filepath.Join(name, "kubeconfig"), strings.TrimSpace(kubectl(t, "create", "token", account)))
-	must(t, err)
+	harness.Must(t, err)
 	t.Cleanup(l.api.close)
 	kubectl(t, strings.Fields(awaitRefbroker)...)
-	must(t, poll(checkReplicas))
+	harness.Must(t, poll(checkReplicas))
 
 	before, err := l.inventory()
-	must(t, err)
+	harness.Must(t, err)
 	t.Cleanup(func() {
 		err := poll(func() error {
 			now, err := l.inventory()
@@ -108,7 +109,7 @@ func mqadmin(command string) (string, error) {
 func (l *laptop) start(command, workload string, args ...string) {
 	l.t.Helper()
 	workload, err := filepath.Abs(filepath.Join("testdata", workload))
-	must(l.t, err)
+	harness.Must(l.t, err)
 	l.cmd = exec.Command(shared.file("image/usr/local/bin/rmqbench"), command, workload,
 		"--on", "kubernetes", "--generators", "2", "--image", imageName,
 		"--profile", shared.file("deploy/refbroker/profile.yaml"), "--driver", "wire", "--out", "out")
@@ -117,7 +118,7 @@ func (l *laptop) start(command, workload string, args ...string) {
 	l.cmd.Env = []string{"HOME=" + l.dir, "KUBECONFIG=" + l.file("kubeconfig"), "PATH=" + shared.programs.path()}
 	l.cmd.Stdout, l.cmd.Stderr = l.create("stdout"), l.create("stderr")
 	l.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	must(l.t, l.cmd.Start())
+	harness.Must(l.t, l.cmd.Start())
 	go func() {
 		_ = l.cmd.Wait() // see wait
 		close(l.end)
@@ -130,7 +131,7 @@ func (l *laptop) start(command, workload string, args ...string) {
 }
 
 // pressCtrlC signals the whole process group, as a terminal does.
-func (l *laptop) pressCtrlC() { must(l.t, syscall.Kill(-l.cmd.Process.Pid, syscall.SIGINT)) }
+func (l *laptop) pressCtrlC() { harness.Must(l.t, syscall.Kill(-l.cmd.Process.Pid, syscall.SIGINT)) }
 
 func (l *laptop) exited() bool {
 	select {
@@ -190,7 +191,7 @@ func (l *laptop) expectError(code int, pattern string) {
 func (l *laptop) run() *results.Run {
 	l.t.Helper()
 	record, err := results.Open(l.file("out"))
-	must(l.t, err)
+	harness.Must(l.t, err)
 	return &record.Run
 }
 
@@ -207,14 +208,14 @@ func (l *laptop) file(name string) string { return filepath.Join(l.dir, name) }
 
 func (l *laptop) create(name string) *os.File {
 	f, err := os.Create(l.file(name))
-	must(l.t, err)
+	harness.Must(l.t, err)
 	l.t.Cleanup(func() { f.Close() })
 	return f
 }
 
 func (l *laptop) read(name string) string {
 	text, err := os.ReadFile(l.file(name))
-	must(l.t, err)
+	harness.Must(l.t, err)
 	return string(text)
 }
 
@@ -222,7 +223,7 @@ func (l *laptop) read(name string) string {
 func kubectl(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := output(shared.kubectl(args...))
-	must(t, err)
+	harness.Must(t, err)
 	return out
 }
 
@@ -230,11 +231,4 @@ func kubectl(t *testing.T, args ...string) string {
 func podField(t *testing.T, selector, field string) string {
 	t.Helper()
 	return kubectl(t, "get", "pods", "--selector", selector, "--output", "jsonpath={.items[*]"+field+"}")
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"rmqbench/results"
+	"rmqbench/test/internal/harness"
 )
 
 // TestMasterDeletedAtPeak is what a team does before a sale: four generators, and the master's pod goes at the peak.
@@ -56,14 +57,14 @@ func TestCapacity(t *testing.T) {
 	l.start("capacity", "steady.yaml", "--set", "length=3s", "--max-rate", "400/s", "--threshold", "lost==0", "--outage", "0")
 	code := l.wait()
 	search, err := results.OpenCapacity(l.file("out"))
-	must(t, err)
+	harness.Must(t, err)
 	if code != 0 && code != exitInvalid || len(search.Steps) < 2 {
 		t.Fatalf("exit code %d after %d steps", code, len(search.Steps))
 	}
 	hosts := map[string]bool{}
 	for _, step := range search.Steps {
 		record, err := results.Open(l.file("out/" + step.Dir))
-		must(t, err)
+		harness.Must(t, err)
 		if c := record.Run.Ledger; c.Acked == 0 || c.Lost != 0 {
 			t.Errorf("step %s: %d acknowledged, %d lost", step.Dir, c.Acked, c.Lost)
 		}

@@ -139,7 +139,7 @@ func testWrongPassword(f *fixture) {
 	f.driver, f.admin = f.login("wrong")
 	harness.Eventually(f.T, func() error {
 		err := f.admin.(driver.Pinger).Ping(f.Context())
-		return errorIf(!errors.Is(err, driver.ErrUnauthenticated), fmt.Sprintf("Ping: %v, want ErrUnauthenticated", err))
+		return harness.Expect(errors.Is(err, driver.ErrUnauthenticated), "Ping: %v, want ErrUnauthenticated", err)
 	})
 	if p, err := f.tryProducer(driver.ProducerConfig{}); err == nil {
 		if r := p.start(message("m"))(); r.Outcome != driver.Rejected && r.Outcome != driver.Unsent {

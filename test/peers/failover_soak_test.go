@@ -57,7 +57,7 @@ func TestSoakPeerOrphans(t *testing.T) {
 		harness.Must(t, c.Start())
 		harness.Eventually(t, func() error {
 			output, _ := os.ReadFile(log.Name())
-			return errorIf(!strings.Contains(string(output), "achieved "), "no load: "+string(output))
+			return harness.Expect(strings.Contains(string(output), "achieved "), "no load: %s", output)
 		})
 		harness.Must(t, c.Process.Kill())
 		_ = c.Wait()

@@ -78,7 +78,9 @@ func testLostResponse(cut bool) func(*fixture) {
 			f.relay.set(mute)
 			result := p.start(m)
 			if cut {
-				harness.Eventually(f.T, func() error { return errorIf(len(passed()) == 0 && p.pending.Load() > 0, "the message has not left") })
+				harness.Eventually(f.T, func() error {
+					return harness.Expect(len(passed()) > 0 || p.pending.Load() <= 0, "the message has not left")
+				})
 				f.relay.set(down)
 				f.relay.set(open)
 			}
@@ -128,16 +130,9 @@ func testUnreachable(f *fixture) {
 	f.relay.set(open)
 	harness.Eventually(f.T, func() error {
 		p.start(message("afterwards"))()
-		return errorIf(!slices.Contains(firstDeliveries(member.all()), "afterwards"), "nothing arrives after the outage")
+		return harness.Expect(slices.Contains(firstDeliveries(member.all()), "afterwards"), "nothing arrives after the outage")
 	})
 	if len(passed()) > 0 {
 		f.Error("the message was sent after its send had failed")
 	}
-}
-
-func errorIf(condition bool, text string) error {
-	if condition {
-		return errors.New(text)
-	}
-	return nil
 }
