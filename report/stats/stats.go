@@ -11,7 +11,6 @@ import (
 	"gonum.org/v1/gonum/stat/combin"
 
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // Result is the result of a comparison of two samples.
@@ -34,19 +33,6 @@ func (w Result) Differs() bool { return w == Better || w == Worse || w == Differ
 
 // String returns the result in English.
 func (w Result) String() string { return resultNames[w] }
-
-// MarshalText encodes the result as String does.
-func (w Result) MarshalText() ([]byte, error) { return []byte(w.String()), nil }
-
-// UnmarshalText reads what MarshalText writes.
-func (w *Result) UnmarshalText(text []byte) error {
-	i := slices.Index(resultNames[:], string(text))
-	if i < 0 {
-		return i18n.Errorf("unknown comparison result %q", text)
-	}
-	*w = Result(i)
-	return nil
-}
 
 // Effect is the difference between two samples. None of its values is ever NaN; all but P
 // may be infinite.
