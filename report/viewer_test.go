@@ -56,7 +56,7 @@ func writeLongRun(t testing.TB, seconds, messages, brokers int) (dir string) {
 			err = errors.Join(err, w.Interval(log, reporttest.Epoch, reporttest.Epoch.Add(time.Second), h))
 		}
 	}
-	op := results.OpPoint{Planned: int64(messages), Count: int64(messages), Bytes: int64(messages) << 10}.WithLatency(h)
+	op := results.OpPoint{Planned: int64(messages), Count: int64(messages), Bytes: int64(messages) << 10}.WithSummary(results.LatencyOf(h))
 	for i := range seconds {
 		p := results.Point{EndMillis: int64(i+1) * 1000, SpanMillis: 1000, Phase: "soak", Ops: map[string]results.OpPoint{"send": op, "receive": op},
 			Lag: map[string]int64{"g": int64(i % 7)}, Nodes: map[string]results.NodePoint{}, Ledger: map[string]int64{"sent": 1, "acked": 1, "received": 1}}

@@ -123,8 +123,8 @@ func Decode(body []byte, run *Run) error {
 
 // describeJSONError rewords a decoding error in terms of the file rather than of Go types.
 func describeJSONError(err error) error {
-	var other *json.UnmarshalTypeError
-	if !errors.As(err, &other) {
+	other, ok := errors.AsType[*json.UnmarshalTypeError](err)
+	if !ok {
 		return i18n.Errorf("it is damaged or truncated: %w", err)
 	}
 	return i18n.Errorf("%s must not be a JSON %s", i18n.Or(i18n.Plain(other.Field), i18n.Sprintf("the top level")), other.Value)

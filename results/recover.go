@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"rmqbench/results/i18n"
 )
@@ -29,7 +28,7 @@ func (r *Record) recoverPhases() {
 		r.Run.Generator.Lateness = LatencyOf(r.Histogram(LogLateness, nil))
 	}
 	if n := len(r.Points); n > 0 {
-		r.Run.Finished = r.Run.Started.Add(time.Duration(r.Points[n-1].EndMillis) * time.Millisecond)
+		r.Run.Finished = r.Run.Started.Add(millis(r.Points[n-1].EndMillis))
 	}
 	r.Run.Verdict.Status = Incomplete
 }

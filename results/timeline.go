@@ -6,13 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"math"
 	"strings"
 	"time"
-
-	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
 // maxPoints bounds Record.Points, which limits the memory for a run that lasts days. In a longer timeline, adjacent
@@ -38,11 +35,7 @@ func (r *Record) EachPoint(f func(Point) error) error {
 		return nil
 	}
 	defer file.Close()
-	return r.scanPoints(file, f)
-}
-
-func (r *Record) scanPoints(from io.Reader, f func(Point) error) error {
-	s := bufio.NewScanner(from)
+	s := bufio.NewScanner(file)
 	s.Buffer(make([]byte, 0, 64<<10), maxLogLine)
 	s.Split(wholeLines)
 	n := 1
@@ -181,7 +174,7 @@ type Snapshot struct {
 	Point  Point  // of the last interval, rates over Point.SpanMillis
 	Ledger Ledger // so far, without violations; Lost counts what is acked and not yet received
 	Total  struct {
-		Planned, Acked, Errors, Received int64
+		Planned, Acked, Errors int64
 	}
 	Outcomes map[string]int64 // errors so far, by name
 
@@ -233,10 +226,7 @@ func (p OpPoint) Significant() OpPoint {
 	return p
 }
 
-// WithLatency returns p with the statistics of h, which may be nil. Percentiles with too few samples are 0.
-func (p OpPoint) WithLatency(h *hdrhistogram.Histogram) OpPoint { return p.WithSummary(LatencyOf(h)) }
-
-// WithSummary is WithLatency for a histogram that has been summarized.
+// WithSummary returns p with the statistics of l. Percentiles with too few samples are 0.
 func (p OpPoint) WithSummary(l Latency) OpPoint {
 	value := func(us *int64) int64 { return *cmp.Or(us, new(int64)) }
 	p.P50, p.P95, p.P99, p.P999, p.Max = value(l.P50), value(l.P95), value(l.P99), value(l.P999), l.Max

@@ -148,7 +148,7 @@ func (w *Writer) Point(p Point) error {
 	if _, err := w.timeline.Write(append(line, '\n')); err != nil {
 		return i18n.Errorf("write the timeline: %w", err)
 	}
-	w.last = time.Duration(p.EndMillis) * time.Millisecond
+	w.last = millis(p.EndMillis)
 	return nil
 }
 

@@ -259,7 +259,7 @@ func (r *liveRun) add(t testing.TB, p results.Point) {
 		must(t, h.RecordValue(int64(500+rand.ExpFloat64()*2000)))
 	}
 	r.seconds++
-	op := results.OpPoint{Planned: 2000, Count: 2000}.WithLatency(h)
+	op := results.OpPoint{Planned: 2000, Count: 2000}.WithSummary(results.LatencyOf(h))
 	p.EndMillis, p.SpanMillis, p.Phase = 1000*r.seconds, 1000, "rush"
 	p.Ops, p.Lag = map[string]results.OpPoint{results.OpSend: op, results.OpReceive: op}, map[string]int64{"orders": 4321}
 	p.Nodes = map[string]results.NodePoint{"broker-a": {CPU: rand.Float64()}, "namesrv": {}, "generator": {CPU: 0.5}}

@@ -22,7 +22,7 @@ import (
 // series. It is safe for concurrent use.
 type Endpoint struct {
 	mu         sync.Mutex
-	run        prometheus.Labels
+	run        []string // the values of the labels of descInfo
 	last       *results.Snapshot
 	rejections map[string]int64        // cumulative; a snapshot has only those of its interval
 	events     map[[3]string]time.Time // the latest, by the labels of descEvent
@@ -72,7 +72,7 @@ func (m *Endpoint) Begin(run *results.Run) {
 	defer m.mu.Unlock()
 	m.last, m.rejections, m.latencies = nil, map[string]int64{}, map[string]buckets{}
 	m.events, m.outages, m.nodes = map[[3]string]time.Time{}, map[string]int64{}, nil
-	m.run = prometheus.Labels{"run": run.ID, "workload": run.Workload.Name, "profile": run.Profile.Name, "driver": run.Driver}
+	m.run = []string{run.ID, run.Workload.Name, run.Profile.Name, run.Driver}
 }
 
 // Update replaces the snapshot.
@@ -174,7 +174,7 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 	defer m.mu.Unlock()
 	out := sink(ch)
 	if m.run != nil {
-		out.gauge(descInfo, 1, m.run["run"], m.run["workload"], m.run["profile"], m.run["driver"])
+		out.gauge(descInfo, 1, m.run...)
 	}
 	if m.last == nil {
 		return

@@ -20,8 +20,8 @@ type interval struct {
 	sends   []judge.Sends
 
 	errors  recorder.ErrorCursor
-	total   struct{ Planned, Acked, Errors, Received int64 } // as in results.Snapshot
-	earlier results.Record                                   // holds only points, and only if a threshold needs them
+	total   struct{ Planned, Acked, Errors int64 } // as in results.Snapshot
+	earlier results.Record                         // holds only points, and only if a threshold needs them
 }
 
 // EndInterval closes the current interval, and must follow Collect. sampled holds what the coordinator itself sampled in
@@ -145,7 +145,6 @@ func (a *Aggregator) snapshot(p results.Point, logs results.Histograms, end time
 	a.interval.total.Planned += op.Planned
 	a.interval.total.Acked += op.Count
 	a.interval.total.Errors += op.Errors
-	a.interval.total.Received += p.Ops[results.OpReceive].Count
 	s.Total, s.Point.Ledger, s.Point.Errors = a.interval.total, s.LedgerCounts(), s.Outcomes
 	return s
 }
