@@ -19,7 +19,7 @@ func describeBinary(t *results.Tool) string {
 		name += ", modified"
 	}
 	if t.SHA256 != "" {
-		name += ", SHA-256 " + present.ShortHash(t.SHA256)
+		name += ", SHA-256 " + results.ShortHash(t.SHA256)
 	}
 	return name
 }
@@ -98,7 +98,7 @@ func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 		{l.Sprintf("Frequency governor"), present.OrUnknown(l, e.Governor)},
 		{"rmqbench", present.OrUnknown(l, describeBinary(&run.Tool))}, {"Go", present.OrUnknown(l, run.Tool.Go)},
 		{l.Sprintf("Workload file"), present.OrUnknown(l, run.Workload.File)},
-		{l.Sprintf("SHA-256 of the workload"), present.OrUnknown(l, present.ShortHash(run.Workload.SHA256))},
+		{l.Sprintf("SHA-256 of the workload"), present.OrUnknown(l, results.ShortHash(run.Workload.SHA256))},
 		{l.Sprintf("Seed"), strconv.FormatUint(run.Workload.Seed, 10)},
 	}}
 	if d := run.Profile.Durability; d != nil {

@@ -45,9 +45,9 @@ type BaselineWorkload struct {
 func (w BaselineWorkload) diff(other BaselineWorkload) (what, own, others string) {
 	switch {
 	case w.SHA256 != other.SHA256:
-		return "the text of the workload", shortHash(w.SHA256), shortHash(other.SHA256)
+		return "the text of the workload", ShortHash(w.SHA256), ShortHash(other.SHA256)
 	case w.FilesSHA256 != other.FilesSHA256 && w.FilesSHA256 != "" && other.FilesSHA256 != "":
-		return "the files that the workload reads", shortHash(w.FilesSHA256), shortHash(other.FilesSHA256)
+		return "the files that the workload reads", ShortHash(w.FilesSHA256), ShortHash(other.FilesSHA256)
 	case !slices.Equal(w.LeftOut, other.LeftOut):
 		return "the faults that were left out", orNone(strings.Join(w.LeftOut, ", ")), orNone(strings.Join(other.LeftOut, ", "))
 	}
@@ -246,7 +246,8 @@ func (b *Baseline) Subject() i18n.Message {
 	return i18n.Sprintf("%s on %s with %s", orNone(b.Workload.Name), orNone(b.Target.Profile), orNone(b.Target.Driver))
 }
 
-func shortHash(hash string) string { return hash[:min(12, len(hash))] }
+// ShortHash returns the first characters of a checksum.
+func ShortHash(hash string) string { return hash[:min(12, len(hash))] }
 
 func orNone(s string) string { return cmp.Or(s, "none") }
 

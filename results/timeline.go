@@ -204,6 +204,9 @@ func (s *Snapshot) Anomalies() map[string]int64 {
 // HasLateness reports whether LateMicros is a measurement: some send was due in the interval.
 func (p *Point) HasLateness() bool { return p.LateMicros > 0 || p.Ops[OpSend].Planned > 0 }
 
+// PerSecond returns a count of the interval as a rate.
+func (p *Point) PerSecond(n int64) float64 { return PerSecond(n, millis(p.SpanMillis)) }
+
 // MaxLag returns the lag of the consumer group that is furthest behind, or -1 if no lag is known.
 func (p *Point) MaxLag() int64 {
 	top := int64(-1)

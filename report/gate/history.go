@@ -130,7 +130,7 @@ func (h *History) disambiguateNames() {
 		func(s *historySeries) []string { return s.set },
 		func(s *historySeries) []string { return []string{s.Machine.String()} },
 		func(s *historySeries) []string { return []string{fmt.Sprintf("seed=%d", s.Workload.Seed)} },
-		func(s *historySeries) []string { return []string{"sha256=" + present.ShortHash(s.Workload.SHA256)} },
+		func(s *historySeries) []string { return []string{"sha256=" + results.ShortHash(s.Workload.SHA256)} },
 	} {
 		for _, others := range present.Group(h.series, (*historySeries).name) {
 			for _, s := range others {

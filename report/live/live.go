@@ -104,7 +104,7 @@ func mainOperation(s results.Snapshot) results.OpPoint {
 // achievedRate returns the rate of mainOperation, with the messages that were sent one-way.
 func achievedRate(s results.Snapshot) float64 {
 	op := mainOperation(s)
-	return perSecond(op.Count+op.OneWay, s.Point.SpanMillis)
+	return s.Point.PerSecond(op.Count + op.OneWay)
 }
 
 // Note writes a sentence above the block, or, in the other modes, as a separate line or
@@ -255,8 +255,7 @@ func progressBar(share float64, n int) string {
 }
 
 func rateLine(s results.Snapshot, o tty.Options) string {
-	send, span := s.Point.Ops[results.OpSend], s.Point.SpanMillis
-	planned, got := perSecond(send.Planned, span), achievedRate(s)
+	planned, got := s.Point.PerSecond(s.Point.Ops[results.OpSend].Planned), achievedRate(s)
 	if s.Ledger.ConsumesOnly {
 		return label(o.Lang.Sprintf("rate")) + o.Lang.Sprintf("received %s", locale.Rate(got))
 	}
@@ -270,7 +269,7 @@ func rateLine(s results.Snapshot, o tty.Options) string {
 	if !s.HasConsumers() {
 		return line
 	}
-	return line + o.Lang.Sprintf(", received %s", locale.Rate(perSecond(s.Point.Ops[results.OpReceive].Count, span)))
+	return line + o.Lang.Sprintf(", received %s", locale.Rate(s.Point.PerSecond(s.Point.Ops[results.OpReceive].Count)))
 }
 
 func latencyLine(s results.Snapshot, l locale.Language) string {
@@ -283,8 +282,8 @@ func latencyLine(s results.Snapshot, l locale.Language) string {
 	case p.Count == 0:
 		return label(name) + l.Sprintf("no responses in this interval")
 	}
-	line := label(name) + "p50 " + tty.Pad(formatSampled(p.P50), 8) + "  p99 " + tty.Pad(formatSampled(p.P99), 8) +
-		"  p99.9 " + tty.Pad(formatSampled(p.P999), 8) + l.Sprintf("  max %s", formatSampled(p.Max))
+	line := label(name) + "p50 " + tty.Pad(locale.Sampled(p.P50), 8) + "  p99 " + tty.Pad(locale.Sampled(p.P99), 8) +
+		"  p99.9 " + tty.Pad(locale.Sampled(p.P999), 8) + l.Sprintf("  max %s", locale.Sampled(p.Max))
 	if s.Point.LateMicros > 0 {
 		line += l.Sprintf("  late %s", locale.Micros(s.Point.LateMicros))
 	}
@@ -372,24 +371,15 @@ func plainLine(s results.Snapshot, l locale.Language) string {
 	op, planned := mainOperation(s), locale.None
 	behind, received := locale.None, locale.None
 	if !s.Ledger.ConsumesOnly {
-		planned = locale.Rate(perSecond(op.Planned, s.Point.SpanMillis))
+		planned = locale.Rate(s.Point.PerSecond(op.Planned))
 	}
 	if s.HasConsumers() {
 		behind, received = lagText(l, s.Point.MaxLag()), formatReceived(s, l)
 	}
 	return l.Sprintf("%s %s (%d/%d) planned %s achieved %s p50 %s p99 %s p99.9 %s errors %s lag %s sent %s acked %s received %s",
 		locale.Clock(s.Elapsed), locale.Clean(s.Phase), s.PhaseIndex+1, s.Phases,
-		planned, locale.Rate(achievedRate(s)), formatSampled(op.P50), formatSampled(op.P99), formatSampled(op.P999),
+		planned, locale.Rate(achievedRate(s)), locale.Sampled(op.P50), locale.Sampled(op.P99), locale.Sampled(op.P999),
 		locale.Count(s.Total.Errors), behind, locale.Count(s.Ledger.Sent), locale.Count(s.Ledger.Acked), received)
-}
-
-// formatSampled formats a latency of results.OpPoint.Significant. Requests have none either: they count as sends,
-// but have no send latency.
-func formatSampled(us int64) string {
-	if us == 0 {
-		return locale.None
-	}
-	return locale.Micros(us)
 }
 
 // event is one line of the JSON view.
@@ -423,10 +413,6 @@ func liveEvent(s results.Snapshot) event {
 		ElapsedMillis: s.Elapsed.Milliseconds(), TotalMillis: s.Duration.Milliseconds(),
 		Draining: s.Draining, Point: p, Errors: s.Outcomes, Ledger: s.LedgerCounts(),
 	}
-}
-
-func perSecond(n, spanMillis int64) float64 {
-	return results.PerSecond(n, time.Duration(spanMillis)*time.Millisecond)
 }
 
 // maxHistory bounds the values kept for the sparklines.

@@ -31,6 +31,15 @@ var (
 // Micros is i18n.Micros.
 func Micros[T int64 | float64](micros T) string { return i18n.Micros(micros) }
 
+// Sampled formats a latency of results.OpPoint.Significant, which is 0 if there are too few samples. Requests have none
+// either: they count as sends, but have no send latency.
+func Sampled(us int64) string {
+	if us == 0 {
+		return None
+	}
+	return Micros(us)
+}
+
 // Clock formats a time as 01:28 or 1:02:03.
 func Clock(d time.Duration) string {
 	s := int(max(d, 0).Round(time.Second).Seconds())

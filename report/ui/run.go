@@ -126,16 +126,13 @@ func (v *runView) describeProgress(l locale.Language, f *results.Follower) {
 	if i := slices.IndexFunc(f.Planned, func(planned results.Phase) bool { return planned.Name == p.Phase }); i >= 0 {
 		v.State += fmt.Sprintf(" (%d/%d)", i+1, len(f.Planned))
 	}
-	rate := func(n int64) string {
-		return locale.Rate(results.PerSecond(n, time.Duration(p.SpanMillis)*time.Millisecond))
-	}
+	rate := func(n int64) string { return locale.Rate(p.PerSecond(n)) }
 	tile := func(label, value, note string, bad bool) {
 		v.Tiles = append(v.Tiles, doc.Headline{Label: label, Value: value, Note: note, Bad: bad})
 	}
 	latency := func(label string, op results.OpPoint) {
-		text := func(us int64) string { return cmp.Or(map[int64]string{0: locale.None}[us], locale.Micros(us)) }
 		op = op.Significant()
-		tile(label, text(op.P99), l.Sprintf("p50 %s, max %s", text(op.P50), text(op.Max)), false)
+		tile(label, locale.Sampled(op.P99), l.Sprintf("p50 %s, max %s", locale.Sampled(op.P50), locale.Sampled(op.Max)), false)
 	}
 	send, planned := p.Ops[results.OpSend], ""
 	if send.Planned > 0 { // a closed loop has no plan

@@ -22,9 +22,6 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// ShortHash returns the first characters of a checksum.
-func ShortHash(sum string) string { return sum[:min(len(sum), 12)] }
-
 // RunTitle returns a title such as "flashsale against go-single".
 func RunTitle(l locale.Language, run *results.Run) string {
 	return l.Text(i18n.Coded("run.title", "%s against %s", locale.Clean(run.Workload.Name), locale.Clean(run.Profile.Name)))
