@@ -144,10 +144,9 @@ func (c *Comparison) InvalidVariants() (variants []string) {
 
 // Difference is the difference in one metric between a variant and the first variant.
 type Difference struct {
-	Metric           results.Metric // without its value
-	Variant          string
-	BaseRuns, Runs   []float64 // one value for each run that has the metric; +Inf if it is unbounded
-	BaseTotal, Total int       // number of runs, including those without the metric
+	Metric         results.Metric // without its value
+	Variant        string
+	BaseRuns, Runs []float64 // one value for each run that has the metric; +Inf if it is unbounded
 	stats.Effect
 }
 
@@ -170,16 +169,21 @@ func (c *Comparison) Differences() []Difference {
 func (c *Comparison) difference(s *variant, m results.Metric) Difference {
 	first := c.variants[0]
 	base, other := first.values[m.Name], s.values[m.Name]
-	d := Difference{Metric: m, Variant: s.label, BaseRuns: base, Runs: other, BaseTotal: len(first.countedRuns()),
-		Total: len(s.countedRuns()), Effect: c.effect(base, other, m.Better)}
+	d := Difference{Metric: m, Variant: s.label, BaseRuns: base, Runs: other, Effect: c.effect(base, other, m.Better)}
 	if first.lacks(m) || s.lacks(m) {
 		d.Result = stats.TooFew
 	}
 	return d
 }
 
+// median returns the median of a metric, and notes if only some of the runs have a value.
 func (c *Comparison) median(s *variant, m results.Metric) doc.Cell {
-	return medianCell(c.l, m, s.values[m.Name], len(s.countedRuns()))
+	values, runs := s.values[m.Name], len(s.countedRuns())
+	text := present.Median(c.l, m, values)
+	if n := len(values); n > 0 && n < runs {
+		return text.WithText(c.l.Sprintf("%s in %d of %d runs", text, n, runs))
+	}
+	return text
 }
 
 func (c *Comparison) effect(base, other []float64, better results.Direction) stats.Effect {
@@ -231,9 +235,7 @@ func (c *Comparison) countedRuns() (all []*timeline.Timeline) {
 	return all
 }
 
-// BusiestPhase returns the name of the common phase with the highest offered rate, or "" if there is none.
-func (c *Comparison) BusiestPhase() string { return c.busiestPhase().Name }
-
+// busiestPhase returns the common phase with the highest offered rate, or the zero value if there is none.
 func (c *Comparison) busiestPhase() results.Phase {
 	p, _ := present.BusiestPhase(&results.Run{Phases: c.commonPhases()})
 	return p
@@ -277,6 +279,7 @@ var principalMetrics = []string{
 	"send.errorRate", "receive.p50", "receive.p95", "receive.p99", "reply.p50", "reply.p99", "delivery.p99", "catchUp", "drainRate",
 }
 
+// isPrincipal reports whether every format shows the metric. The others are only in the HTML page and the CSV.
 func isPrincipal(m results.Metric) bool {
 	return m.Phase == "" || slices.Contains(principalMetrics, strings.TrimPrefix(m.Name, m.Phase+"."))
 }
@@ -284,7 +287,7 @@ func isPrincipal(m results.Metric) bool {
 // headlineMetric returns the requested metric if possible, else the outage of producers if there were
 // faults, else the send latency in the busiest phase or, if that is a closed loop, its throughput.
 func (c *Comparison) headlineMetric() (m results.Metric, ok bool) {
-	busy := c.BusiestPhase()
+	busy := c.busiestPhase().Name
 	for _, fits := range []func(results.Metric) bool{
 		func(m results.Metric) bool { return m.Name == c.opt.Metric },
 		func(m results.Metric) bool { return m.Name == "kill."+results.GapServer },

@@ -551,9 +551,11 @@ func TestMetricsThatRunsLack(t *testing.T) {
 	for i, millis := range []int64{30_000, -1, 30_100, -1, 30_200} {
 		variants = append(variants, testRun{"a", 1, 2 * i, caughtUp(40_000 + int64(i))}, testRun{"b", 1, 2*i + 1, caughtUp(millis)})
 	}
-	all := compareRuns(t, variants...).Differences()
+	c := compareRuns(t, variants...)
+	all := c.Differences()
 	d := difference(t, all, "rush.catchUp")
-	if base, other, _ := d.Texts(); d.Result != stats.TooFew || base != "40.0 s" || other != "30.1 s in 3 of 5 runs" {
+	base, other := c.median(c.variants[0], d.Metric).Text, c.median(c.variants[1], d.Metric).Text
+	if d.Result != stats.TooFew || base != "40.0 s" || other != "30.1 s in 3 of 5 runs" {
 		t.Errorf("%v: %s against %s", d.Result, other, base)
 	}
 	if d := difference(t, all, "rush.drainRate"); d.Result != stats.NoDifference {

@@ -34,14 +34,14 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 	if len(c.variants) < manyVariants && first.ID != "matrix" { // more curves hide each other, and their tables need the lines
 		c.plotPercentiles(d)
 	}
-	if busiest := c.metricsInPhase(c.BusiestPhase(), true); first.ID == "phases" && len(busiest) > 0 {
+	if busiest := c.metricsInPhase(c.busiestPhase().Name, true); first.ID == "phases" && len(busiest) > 0 {
 		if len(c.variants) >= manyVariants { // each metric is a column
 			busiest = slices.DeleteFunc(busiest, func(m results.Metric) bool {
 				return !slices.Contains([]string{"send.p50", "send.p99", "receive.p99"}, strings.TrimPrefix(m.Name, m.Phase+"."))
 			})
 		}
 		t := c.table("", busiest)
-		t.Head[0] = cmp.Or(t.Head[0], locale.Clean(c.BusiestPhase()))
+		t.Head[0] = cmp.Or(t.Head[0], locale.Clean(c.busiestPhase().Name))
 		d.Table(c.l.Sprintf("Metrics"), &t)
 	} else if len(first.Tables) > 0 {
 		d.Table(first.Title, &first.Tables[0])
@@ -51,7 +51,7 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 	}
 	var worse []string
 	for _, diff := range c.Differences() {
-		if name := locale.Clean(diff.Metric.Name); diff.Result == stats.Worse && diff.IsPrincipal() && !slices.Contains(worse, name) {
+		if name := locale.Clean(diff.Metric.Name); diff.Result == stats.Worse && isPrincipal(diff.Metric) && !slices.Contains(worse, name) {
 			worse = append(worse, name)
 		}
 	}
@@ -66,7 +66,7 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 // sendLatencyTable has a row for each variant, with its send latencies in the busiest phase. A matrix shows only one of
 // them. It returns nil if there are none.
 func (c *Comparison) sendLatencyTable() *doc.Table {
-	phase := c.BusiestPhase()
+	phase := c.busiestPhase().Name
 	var metrics []results.Metric
 	head := []string{c.l.Sprintf("Send latency in %s", locale.Clean(phase))}
 	for i, name := range []string{"mean", "p50", "p99", "max"} {

@@ -197,21 +197,9 @@ func ratioCell(l locale.Language, e stats.Effect, base, other int) doc.Cell {
 	return doc.Cell{Text: locale.Ratio(e.Ratio) + " (" + formatInterval(e) + ")", Value: e.Ratio, Style: doc.StyleInterval}
 }
 
-// Label returns the English display name of the metric.
-func (d Difference) Label() string { return locale.MetricLabel(locale.English, d.Metric) }
-
-// Texts returns both medians with their units, and their ratio with its interval.
-func (d Difference) Texts() (base, other, ratio string) {
-	l := locale.English
-	return medianCell(l, d.Metric, d.BaseRuns, d.BaseTotal).Text, medianCell(l, d.Metric, d.Runs, d.Total).Text, d.ratio(l).Text
-}
-
 func (d Difference) ratio(l locale.Language) doc.Cell {
 	return ratioCell(l, d.Effect, len(d.BaseRuns), len(d.Runs))
 }
-
-// IsPrincipal reports whether every format shows the metric. The others are only in the HTML page and the CSV.
-func (d Difference) IsPrincipal() bool { return isPrincipal(d.Metric) }
 
 // headlines returns the headline metric and two others. With more than two variants, it returns the headline
 // metric of the best, the median and the worst variant.
@@ -224,7 +212,7 @@ func (c *Comparison) headlines() []doc.Headline {
 		return c.rankHeadlines(m)
 	}
 	var out []doc.Headline
-	busy := c.BusiestPhase()
+	busy := c.busiestPhase().Name
 	for _, name := range []string{m.Name, m.Phase + ".send.rate", busy + ".send.p99", busy + ".send.rate",
 		"nodes.cpuPerMessage", "nodes.peakAnonBytes", "lost"} {
 		m, ok := findMetric(c.metrics, name)
@@ -254,15 +242,6 @@ func (c *Comparison) ratioHeadline(label string, m results.Metric) doc.Headline 
 		note = c.l.Sprintf("%s: %s", present.MarkedResult(c.l, d.Result), note)
 	}
 	return doc.Headline{Label: label, Value: value, Note: note}
-}
-
-// medianCell returns the median of values, and notes if only some of the runs have one.
-func medianCell(l locale.Language, m results.Metric, values []float64, runs int) doc.Cell {
-	text := present.Median(l, m, values)
-	if n := len(values); n > 0 && n < runs {
-		return text.WithText(l.Sprintf("%s in %d of %d runs", text, n, runs))
-	}
-	return text
 }
 
 // effectsTable shows each metric's medians and, for every variant but the base, the ratio and the result.
@@ -445,7 +424,6 @@ func (c *Comparison) otherMetricsSection() *doc.Section {
 
 // noiseFloorConclusion concludes an A/A comparison, in which all differences are noise. Their size gives the
 // minimum detectable change of an A/B comparison.
-
 func (c *Comparison) noiseFloorConclusion(m results.Metric) (mark, word, sentence string) {
 	d := c.difference(c.variants[1], m)
 	runs := min(len(d.BaseRuns), len(d.Runs))

@@ -41,7 +41,7 @@ func (c *Comparison) matrixSections() []*doc.Section {
 	first := doc.Section{ID: "matrix", Title: c.l.Sprintf("Matrix"), Brief: true, Lead: []string{lead}}
 	others := doc.Section{ID: "matrix-phases", Title: c.l.Sprintf("Matrix of the other phases")}
 	head, _ := c.headlineMetric()
-	busy := c.BusiestPhase()
+	busy := c.busiestPhase().Name
 	for _, m := range c.metrics {
 		switch {
 		case !c.isShown(m) && m.Name != m.Phase+".send.max", !c.worthMatrix(m):
