@@ -78,7 +78,7 @@ func New(recs []*results.Record, opt Options) (*Comparison, error) {
 		c.groupRuns(all)
 	}
 	c.collectWarnings(all)
-	if err := checkComparable(opt.Lang, all); err != nil && !opt.Force {
+	if err := CheckComparable(opt.Lang, runsOf(all)); err != nil && !opt.Force {
 		return nil, err
 	}
 	c.collectMetrics()
@@ -213,12 +213,12 @@ func (c *Comparison) HTML(w io.Writer) error {
 func (c *Comparison) commonPhases() []results.Phase {
 	all := c.countedRuns()
 	return slices.DeleteFunc(slices.Clone(all[0].Run.Phases), func(p results.Phase) bool {
-		return p.Warmup || slices.ContainsFunc(all, func(g *timeline.Timeline) bool { return !hasPhase(g, p.Name) })
+		return p.Warmup || slices.ContainsFunc(all, func(g *timeline.Timeline) bool { return !hasPhase(&g.Run, p.Name) })
 	})
 }
 
-func hasPhase(g *timeline.Timeline, phase string) bool {
-	return slices.ContainsFunc(g.Run.Phases, func(p results.Phase) bool { return p.Name == phase })
+func hasPhase(r *results.Run, phase string) bool {
+	return slices.ContainsFunc(r.Phases, func(p results.Phase) bool { return p.Name == phase })
 }
 
 // valueOf returns a run's own value of a metric.

@@ -17,11 +17,15 @@ import (
 )
 
 func (c *Comparison) collectWarnings(all []*timeline.Timeline) {
-	c.blockers = listBlockers(c.l, all)
+	runs, whole := runsOf(all), runsOf(c.countedRuns())
+	c.blockers = listBlockers(c.l, runs)
 	c.warnings = slices.Concat(c.l.Sentences(c.opt.Notes), c.warnUnsoundRuns(), c.warnSaturatedCPU(),
-		c.warnFewRuns(len(all)), c.warnDifferentSettings(all), c.warnIgnoredSettings(all))
-	whole := c.countedRuns()
+		c.warnFewRuns(len(all)), c.warnDifferentSettings(runs), c.warnIgnoredSettings(runs))
 	c.remarks = slices.Concat(listReadProblems(c.l, all), listDifferences(c.l, whole), listMissingPhases(c.l, whole))
+}
+
+func runsOf(all []*timeline.Timeline) []*results.Run {
+	return present.Map(all, func(g *timeline.Timeline) *results.Run { return &g.Run })
 }
 
 // listReadProblems lists what could not be read, with the affected runs. Often all are affected, because only
@@ -46,23 +50,15 @@ func listReadProblems(l locale.Language, all []*timeline.Timeline) (out []string
 // CheckComparable returns ErrNotComparable, with the reasons, if the runs cannot be compared. It also accepts
 // planned runs, which need only an ID and their configuration.
 func CheckComparable(l locale.Language, runs []*results.Run) error {
-	all := make([]*timeline.Timeline, len(runs))
-	for i, r := range runs {
-		all[i] = &timeline.Timeline{Record: &results.Record{Run: *r}}
-	}
-	return checkComparable(l, all)
-}
-
-func checkComparable(l locale.Language, all []*timeline.Timeline) error {
-	if reasons := listBlockers(l, all); len(reasons) > 0 {
+	if reasons := listBlockers(l, runs); len(reasons) > 0 {
 		return i18n.Errorf("%w: %s", ErrNotComparable, l.Paragraph(reasons...))
 	}
 	return nil
 }
 
 // listBlockers returns the reasons why the runs are not comparable.
-func listBlockers(l locale.Language, all []*timeline.Timeline) []string {
-	started := slices.DeleteFunc(slices.Clone(all), func(g *timeline.Timeline) bool { return g.Run.Environment.Cores == 0 })
+func listBlockers(l locale.Language, all []*results.Run) []string {
+	started := slices.DeleteFunc(slices.Clone(all), func(r *results.Run) bool { return r.Environment.Cores == 0 })
 	out := slices.Concat(
 		warnIfDifferent(l, all, l.Sprintf("The workloads differ"), l.Sprintf("the runs did not apply the same load"),
 			func(r *results.Run) string { return r.Workload.Name }),
@@ -72,21 +68,20 @@ func listBlockers(l locale.Language, all []*timeline.Timeline) []string {
 			func(r *results.Run) string { return Machine(r.Environment) }),
 	)
 	out = append(out, warnDifferentLoads(l, all)...)
-	for i, g := range all {
-		if slices.ContainsFunc(all[:i], func(o *timeline.Timeline) bool { return o.Run.Same(&g.Run) }) {
-			out = append(out, l.Sprintf("Run %s was given twice.", locale.Clean(g.Run.ID)))
+	for i, r := range all {
+		if slices.ContainsFunc(all[:i], r.Same) {
+			out = append(out, l.Sprintf("Run %s was given twice.", locale.Clean(r.ID)))
 		}
 	}
 	return out
 }
 
 // warnDifferentLoads finds workloads that differ although their names and --set values are equal.
-func warnDifferentLoads(l locale.Language, all []*timeline.Timeline) []string {
-	for i, g := range all {
-		w := &g.Run.Workload
-		for _, before := range all[:i] {
-			o := &before.Run
-			if what, a, b := o.Workload.Diff(w); what != "" && o.Workload.Name == w.Name && slices.Equal(o.WorkloadSets(), g.Run.WorkloadSets()) {
+func warnDifferentLoads(l locale.Language, all []*results.Run) []string {
+	for i, r := range all {
+		w := &r.Workload
+		for _, o := range all[:i] {
+			if what, a, b := o.Workload.Diff(w); what != "" && o.Workload.Name == w.Name && slices.Equal(o.WorkloadSets(), r.WorkloadSets()) {
 				return []string{l.Sprintf("%s (%s): %s.", l.Sprintf("The workloads differ"), locale.Clean(a)+" / "+locale.Clean(b),
 					l.Sprintf("the runs did not apply the same load"))}
 			}
@@ -101,8 +96,8 @@ func Machine(e results.Environment) string {
 }
 
 // warnIfDifferent returns a sentence when of is not the same for all runs.
-func warnIfDifferent(l locale.Language, all []*timeline.Timeline, what, means string, of func(*results.Run) string) []string {
-	values := present.Distinct(all, func(g *timeline.Timeline) string { return present.OrUnknown(l, of(&g.Run)) })
+func warnIfDifferent(l locale.Language, all []*results.Run, what, means string, of func(*results.Run) string) []string {
+	values := present.Distinct(all, func(r *results.Run) string { return present.OrUnknown(l, of(r)) })
 	if len(values) < 2 {
 		return nil
 	}
@@ -196,7 +191,7 @@ func areInterleaved(variants []*variant) bool {
 }
 
 // listDifferences lists incidental differences between the runs.
-func listDifferences(l locale.Language, all []*timeline.Timeline) []string {
+func listDifferences(l locale.Language, all []*results.Run) []string {
 	return slices.Concat(
 		warnIfDifferent(l, all, l.Sprintf("The drivers differ"), l.Sprintf("the ratios also reflect the client libraries"),
 			func(r *results.Run) string { return r.Driver }),
@@ -217,11 +212,11 @@ func listDifferences(l locale.Language, all []*timeline.Timeline) []string {
 var guaranteeSettings = []string{"flushDiskType", "brokerRole", "heap", "defaultTopicQueueNums", "transientStorePoolEnable"}
 
 // warnDifferentSettings names the guaranteeSettings that differ without being a dimension of the comparison.
-func (c *Comparison) warnDifferentSettings(all []*timeline.Timeline) []string {
+func (c *Comparison) warnDifferentSettings(all []*results.Run) []string {
 	var out []string
 	for _, key := range guaranteeSettings {
-		unstated := func(g *timeline.Timeline) bool { // a broker in Go has no heap
-			_, ok := g.Run.Profile.Settings[key]
+		unstated := func(r *results.Run) bool { // a broker in Go has no heap
+			_, ok := r.Profile.Settings[key]
 			return !ok
 		}
 		compared := slices.ContainsFunc(c.dimensions, func(f dimension) bool { return f.name == key })
@@ -236,9 +231,9 @@ func (c *Comparison) warnDifferentSettings(all []*timeline.Timeline) []string {
 
 // warnIgnoredSettings names the settings that brokers did not take. Java brokers silently ignore a value that
 // they cannot parse.
-func (c *Comparison) warnIgnoredSettings(all []*timeline.Timeline) (out []string) {
-	for _, g := range all {
-		for _, set := range g.Run.Profile.Ignored {
+func (c *Comparison) warnIgnoredSettings(all []*results.Run) (out []string) {
+	for _, r := range all {
+		for _, set := range r.Profile.Ignored {
 			s := c.l.Sprintf("The brokers ignored a setting: %s is %s instead of %s.", locale.Clean(set.Key),
 				locale.Clean(set.Effective), locale.Clean(set.Requested))
 			if set.Unknown {
@@ -252,12 +247,12 @@ func (c *Comparison) warnIgnoredSettings(all []*timeline.Timeline) (out []string
 	return out
 }
 
-func listMissingPhases(l locale.Language, all []*timeline.Timeline) []string {
+func listMissingPhases(l locale.Language, all []*results.Run) []string {
 	missing := map[string][]string{}
 	for _, a := range all {
-		for _, p := range a.Run.Phases {
+		for _, p := range a.Phases {
 			for _, b := range all {
-				if id := locale.Clean(b.Run.ID); !hasPhase(b, p.Name) && !slices.Contains(missing[p.Name], id) {
+				if id := locale.Clean(b.ID); !hasPhase(b, p.Name) && !slices.Contains(missing[p.Name], id) {
 					missing[p.Name] = append(missing[p.Name], id)
 				}
 			}
