@@ -27,7 +27,7 @@ func (t Table) Markdown() string {
 func (t Table) Text() string {
 	w := doc.TextWriter{Options: tty.Options{Width: math.MaxInt}}
 	if len(t) > 0 {
-		w.Table(t.toDoc(), true)
+		w.Table(t.toDoc())
 	}
 	return w.String()
 }

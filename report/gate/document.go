@@ -29,7 +29,7 @@ func (g *Gate) Text(o tty.Options) string {
 	d.Headlines(v.Headlines, len(v.Headlines))
 	d.Thresholds(v.Thresholds)
 	var notes []string
-	for _, s := range g.sections(false) {
+	for _, s := range v.Sections {
 		for _, t := range s.Tables {
 			t.DeleteColumns(4, 6) // the interval and the runs, for which a line has no room
 			d.Table(s.Title, &t)
@@ -423,7 +423,7 @@ func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
 	if len(now.Runs) < len(old.Runs) {
 		w.Paragraph(l.Sprintf("It has %d runs instead of %d, so it detects fewer changes.", len(now.Runs), len(old.Runs)), "")
 	}
-	w.Table(baselineTable(l, old, now), true)
+	w.Table(baselineTable(l, old, now))
 	return w.String()
 }
 

@@ -132,7 +132,7 @@ func (d *Digest) Table(name string, t *Table) {
 	if d.Block(name, true); t == nil {
 		return
 	}
-	widths, fits := fitColumns(*t, !t.HiddenHead, d.Options.Columns())
+	widths, fits := fitColumns(*t, d.Options.Columns())
 	if fits && !t.HiddenHead {
 		d.last().head = d.render(func(w *TextWriter) { w.writeRow(*t, t.Head, widths, tty.Faint) })
 	}
@@ -144,7 +144,6 @@ func (d *Digest) Table(name string, t *Table) {
 // Thresholds is Table for the thresholds of a document. Default checks that did not fail share a line for each result.
 func (d *Digest) Thresholds(t *Table) {
 	if t == nil {
-		d.thresholdRows(nil)
 		return
 	}
 	l, own, folded := d.Options.Lang, *t, map[string][]string{}
@@ -175,7 +174,7 @@ func (d *Digest) Thresholds(t *Table) {
 func (d *Digest) thresholdRows(t *Table) {
 	const manyMissed = 10
 	name := d.Options.Lang.Sprintf("Thresholds")
-	if t == nil || len(t.BadRows()) <= manyMissed {
+	if len(t.BadRows()) <= manyMissed {
 		d.Table(name, t)
 		return
 	}

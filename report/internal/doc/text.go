@@ -97,7 +97,7 @@ func (w *TextWriter) writeHeader(v *Document) {
 		}
 	}
 	if v.Thresholds != nil {
-		w.Table(*v.Thresholds, false)
+		w.Table(*v.Thresholds)
 	}
 	w.Line("")
 	for _, h := range v.Headlines {
@@ -146,7 +146,7 @@ func (w *TextWriter) writeSection(s Section) {
 			w.Line("")
 		}
 		w.Line("  " + w.Options.Paint(tty.Faint, tty.Truncate(t.Caption, w.Options.Columns()-2)))
-		w.Table(t, true)
+		w.Table(t)
 	}
 	if len(s.Facts) > 0 {
 		w.writeFacts(s.Facts, "  ")
@@ -161,9 +161,9 @@ func (w *TextWriter) writeSection(s Section) {
 
 // Table writes a table. If the terminal is too narrow, headings and text cells wrap; if that is not enough,
 // each row becomes a paragraph.
-func (w *TextWriter) Table(t Table, head bool) {
-	widths, ok := fitColumns(t, head, w.Options.Columns())
-	if ok && head {
+func (w *TextWriter) Table(t Table) {
+	widths, ok := fitColumns(t, w.Options.Columns())
+	if ok && !t.HiddenHead {
 		w.writeRow(t, t.Head, widths, tty.Faint)
 	}
 	for _, r := range t.Rows {
@@ -251,7 +251,7 @@ const maxWordWidth = 24
 
 // fitColumns returns column widths that fit into room, if there are any. Headings shrink first, then the widest
 // text column.
-func fitColumns(t Table, head bool, room int) (widths []int, ok bool) {
+func fitColumns(t Table, room int) (widths []int, ok bool) {
 	body, minWidths := make([]int, len(t.Head)), make([]int, len(t.Head))
 	for _, r := range t.Rows {
 		for i, c := range r.Texts() {
@@ -260,7 +260,7 @@ func fitColumns(t Table, head bool, room int) (widths []int, ok bool) {
 	}
 	widths = slices.Clone(body)
 	for i, h := range t.Head {
-		if head {
+		if !t.HiddenHead {
 			widths[i], body[i], minWidths[i] = max(body[i], tty.Width(h)), max(body[i], longestUnbreakable(h)), max(minWidths[i], longestUnbreakable(h))
 		}
 		if !isTextColumn(t, i) {
