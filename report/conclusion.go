@@ -55,17 +55,17 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	failure := outage && slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action != "restart" })
 	failure, outage = failure || run.Workload.Drill, outage || len(run.Outages) > 0
 	backlog, stopped := largestBacklog(run)
-	closed := slices.ContainsFunc(run.Phases, isMeasuredClosedLoop)
+	_, closedLoop := fastestClosedLoop(run)
 	add(failure, outageConclusion)
 	add(slices.ContainsFunc(run.Events, func(e results.Event) bool { return e.Rewind != nil }), rewindConclusion)
 	add(stopped, backlogConclusion)
 	add(run.Coverage("", results.KindOutOfOrder) == results.Checked, orderConclusion)
 	add(outage && !failure && len(run.Faults) > 0, outageConclusion)
-	add(closed, throughputConclusion)
+	add(closedLoop != nil, throughputConclusion)
 	add(backlog != nil && !stopped, backlogConclusion)
 	delayed, immediate := hasSamples(run, results.OpDelivery), hasSamples(run, results.OpReceive)
 	add(delayed && !immediate, latenessConclusion)
-	add(!closed && !run.Ledger.ConsumesOnly, latencyConclusion)
+	add(closedLoop == nil && !run.Ledger.ConsumesOnly, latencyConclusion)
 	add(delayed && immediate, latenessConclusion)
 	add(run.Ledger.ConsumesOnly, consumptionConclusion)
 	add(outage && !failure && len(run.Faults) == 0, outageConclusion)
@@ -220,20 +220,19 @@ func orderConclusion(l locale.Language, run *results.Run) Conclusion {
 	}}}
 }
 
-func isMeasuredClosedLoop(p results.Phase) bool {
-	return p.Closed && !p.Warmup && present.Operation(p, results.OpSend) != nil
+// fastestClosedLoop returns the closed loop after the warm-up with the highest throughput, and its sends, or nil.
+func fastestClosedLoop(run *results.Run) (results.Phase, *results.Operation) {
+	return peakPhase(run, results.OpSend, func(p results.Phase, _ *results.Operation) bool { return p.Closed && !p.Warmup })
 }
 
 func throughputConclusion(l locale.Language, run *results.Run) Conclusion {
-	send := func(p results.Phase) *results.Operation { return present.Operation(p, results.OpSend) }
-	closed := slices.DeleteFunc(slices.Clone(run.Phases), func(p results.Phase) bool { return !isMeasuredClosedLoop(p) })
-	p := slices.MaxFunc(closed, func(a, b results.Phase) int { return cmp.Compare(send(a).Rate, send(b).Rate) })
-	latency, rate := sendHeadlines(l, p, send(p))
+	p, send := fastestClosedLoop(run)
+	latency, rate := sendHeadlines(l, p, send)
 	rate.Label = l.Sprintf("Throughput")
-	if v, ok := send(p).ByteRate(); ok {
+	if v, ok := send.ByteRate(); ok {
 		rate.Note = locale.ByteRate(v) + "; " + rate.Note
 	}
-	return Conclusion{Question: QuestionThroughput, Value: send(p).Rate, Headlines: []Headline{rate, latency}}
+	return Conclusion{Question: QuestionThroughput, Value: send.Rate, Headlines: []Headline{rate, latency}}
 }
 
 func latencyConclusion(l locale.Language, run *results.Run) Conclusion {

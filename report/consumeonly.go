@@ -1,9 +1,6 @@
 package report
 
 import (
-	"cmp"
-	"slices"
-
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
@@ -13,15 +10,13 @@ import (
 
 // consumptionConclusion describes the phase in which a run without producers received at the highest rate.
 func consumptionConclusion(l locale.Language, run *results.Run) Conclusion {
-	phases := slices.DeleteFunc(slices.Clone(run.Phases), func(p results.Phase) bool { return p.Warmup || completed(p, results.OpReceive) == 0 })
+	p, receive := peakPhase(run, results.OpReceive, func(p results.Phase, o *results.Operation) bool { return !p.Warmup && o.Completed != 0 })
 	rate := Headline{Label: l.Sprintf("Received rate"), Value: locale.None, Note: l.Sprintf("no message was received")}
-	if len(phases) == 0 {
+	if receive == nil {
 		return Conclusion{Question: QuestionConsumption, Headlines: []Headline{rate}}
 	}
-	receive := func(p results.Phase) *results.Operation { return present.Operation(p, results.OpReceive) }
-	p := slices.MaxFunc(phases, func(a, b results.Phase) int { return cmp.Compare(receive(a).Rate, receive(b).Rate) })
-	rate.Value, rate.Note = locale.Rate(receive(p).Rate), l.Sprintf("mean of %s, over all groups", locale.Clean(p.Name))
-	return Conclusion{Question: QuestionConsumption, Value: receive(p).Rate, Headlines: []Headline{rate}}
+	rate.Value, rate.Note = locale.Rate(receive.Rate), l.Sprintf("mean of %s, over all groups", locale.Clean(p.Name))
+	return Conclusion{Question: QuestionConsumption, Value: receive.Rate, Headlines: []Headline{rate}}
 }
 
 // consumptionRows is phaseRows for a run without producers.

@@ -135,7 +135,7 @@ func limitsSection(l locale.Language, run *results.Run) *doc.Section {
 		return s
 	}
 	t := doc.Table{Caption: l.Sprintf("This run compared with the limits"), TextColumns: 1, Head: l.Headings("", "Limit", "This run", "Share")}
-	p, o := peakPhase(run)
+	p, o := peakPhase(run, results.OpSend, func(_ results.Phase, o *results.Operation) bool { return o.Count > 0 })
 	if o != nil {
 		addRateLimits(l, &t, run, p, o)
 		addLatencyLimits(l, &t, run, c, o)
@@ -171,12 +171,13 @@ func formatNanos(n float64) string {
 	return locale.Decimal(n) + " ns"
 }
 
-// peakPhase returns the phase with the highest throughput.
-func peakPhase(run *results.Run) (results.Phase, *results.Operation) {
+// peakPhase returns the phase with the highest throughput of an operation, among those that keep accepts. The operation
+// is nil if there is no such phase.
+func peakPhase(run *results.Run, name string, keep func(results.Phase, *results.Operation) bool) (results.Phase, *results.Operation) {
 	var best results.Phase
 	var op *results.Operation
 	for _, p := range run.Phases {
-		if o := present.Operation(p, results.OpSend); o != nil && o.Count > 0 && (op == nil || o.Rate > op.Rate) {
+		if o := present.Operation(p, name); o != nil && keep(p, o) && (op == nil || o.Rate > op.Rate) {
 			best, op = p, o
 		}
 	}
