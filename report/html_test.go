@@ -51,7 +51,7 @@ func TestSave(t *testing.T) {
 	t.Parallel()
 	rec := runs()["stalled"].Open(t, "stalled")
 	rec.Dir = copyDir(t, rec.Dir)
-	path, err := Save(rec, locale.English)
+	path, err := Save(rec, locale.English, nil)
 	if err != nil || path != filepath.Join(rec.Dir, "report.html") {
 		t.Fatalf("%s: %v", path, err)
 	}
@@ -77,7 +77,7 @@ func TestSave(t *testing.T) {
 		}
 	}
 	rec.Dir = filepath.Join(rec.Dir, "not there")
-	if _, err := Save(rec, locale.English); err == nil {
+	if _, err := Save(rec, locale.English, nil); err == nil {
 		t.Error("saving into a directory that is not there works")
 	}
 }

@@ -25,11 +25,8 @@ import (
 )
 
 // Save writes report.html, and each chart as NAME.svg, into the run's directory. It returns the path of the
-// page.
-func Save(rec *results.Record, l locale.Language) (string, error) { return SaveInZone(rec, l, nil) }
-
-// SaveInZone is Save with the wall-clock time of a zone on the time axes, unless zone is nil.
-func SaveInZone(rec *results.Record, l locale.Language, zone *time.Location) (string, error) {
+// page. The time axes have the wall-clock time of zone, unless zone is nil.
+func Save(rec *results.Record, l locale.Language, zone *time.Location) (string, error) {
 	g := runReport{Timeline: timeline.Read(l, rec), zone: zone}
 	return doc.SavePage(rec.Dir, newDocument(g), rec.Run.Tool, g.charts())
 }

@@ -69,7 +69,7 @@ func (s *state) report(arg string, more percentiles, asJSON, asMarkdown, wallClo
 		zone = time.Local
 	}
 	if rec.Archive == "" { // an archive is read-only and contains its report
-		_, unsaved = report.SaveInZone(rec, s.language(), zone) // the text is printed even if this fails
+		_, unsaved = report.Save(rec, s.language(), zone) // the text is printed even if this fails
 	}
 	switch {
 	case asJSON:
@@ -88,7 +88,7 @@ func (s *state) report(arg string, more percentiles, asJSON, asMarkdown, wallClo
 // saveReport writes the page and plots of a run that has just ended. They can be made again from the run, so a
 // failure is only a warning, and the exit code stays that of the verdict.
 func (s *state) saveReport(rec *results.Record) {
-	if _, err := report.Save(rec, s.language()); err != nil {
+	if _, err := report.Save(rec, s.language(), nil); err != nil {
 		s.logf("rmqbench: the HTML report was not written: %v; `rmqbench report %s` tries again\n", err, rec.Dir)
 	}
 }

@@ -70,7 +70,7 @@ func (c *Comparison) overlayChart(name, title string, of func(*timeline.Timeline
 		end = max(end, r.End)
 	}
 	ch := &chart.Chart{Name: name, Title: title, Bands: c.variants[0].countedRuns()[0].Bands(), Series: c.seriesOfRuns(of),
-		X: func(ticks int) chart.Scale { return chart.TimeScale(end, ticks) }}
+		X: chart.TimeAxis{To: end}.Scale}
 	return ch.Fit(c.l, unit)
 }
 

@@ -109,15 +109,10 @@ func Width(s string) int {
 
 // Pad fills s with spaces to n columns, on the left for a negative n.
 func Pad(s string, n int) string {
-	left := n < 0
-	if left {
-		n = -n
+	if n < 0 {
+		return strings.Repeat(" ", max(0, -n-Width(s))) + s
 	}
-	fill := strings.Repeat(" ", max(0, n-Width(s)))
-	if left {
-		return fill + s
-	}
-	return s + fill
+	return s + strings.Repeat(" ", max(0, n-Width(s)))
 }
 
 // Wrap breaks text into lines of at most n columns, and cuts longer words.

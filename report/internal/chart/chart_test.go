@@ -90,7 +90,7 @@ func TestAxes(t *testing.T) {
 	}
 	for _, end := range []float64{0, 1, 5, 74, 90, 179, 181, 3600, 7300, 86400, 60 * 86400, 1e10} { // the last is in a damaged run
 		for _, n := range []int{5, 12} {
-			check(fmt.Sprintf("time %v in %d", end, n), TimeScale(end, n), 0, end)
+			check(fmt.Sprintf("time %v in %d", end, n), TimeAxis{To: end}.Scale(n), 0, end)
 		}
 	}
 	for _, n := range []int64{1, 10, 100, 12345, 10_000_000} {
@@ -197,7 +197,7 @@ func TestLabelsDoNotTouch(t *testing.T) {
 	t.Parallel()
 	st := textStyle(inkMuted, fontTick)
 	for n := 1; n < 60; n += 3 {
-		c := &Chart{X: func(ticks int) Scale { return TimeScale(float64(n), ticks) }, Y: LinearScale(1, 5, ShortCount)}
+		c := &Chart{X: TimeAxis{To: float64(n)}.Scale, Y: LinearScale(1, 5, ShortCount)}
 		for i := range n {
 			c.Bands = append(c.Bands, Band{fmt.Sprintf("phase number %d", i), float64(i), float64(i + 1)})
 		}

@@ -23,9 +23,6 @@ type TimeAxis struct {
 	Start time.Time
 }
 
-// TimeScale returns an axis of seconds since the start.
-func TimeScale(end float64, n int) Scale { return TimeAxis{To: end}.Scale(n) }
-
 // Scale returns the axis with at most n steps. It is at least a second long.
 func (a TimeAxis) Scale(n int) Scale {
 	s := Scale{Min: a.From, Max: max(a.To, a.From+1), Format: func(seconds float64) string { return locale.Micros(seconds * 1e6) }}
