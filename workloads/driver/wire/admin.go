@@ -73,9 +73,7 @@ func (a *Admin) awaitRoute(ctx context.Context, topic string, masters map[string
 		if err == nil && coversAll(r, masters) {
 			return nil
 		}
-		select {
-		case <-time.After(routePoll):
-		case <-ctx.Done():
+		if !driver.Sleep(ctx, routePoll) {
 			return i18n.Errorf("topic %s was created, but the name server does not show it on every master: %w", topic,
 				errors.Join(ctx.Err(), err))
 		}

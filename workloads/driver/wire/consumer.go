@@ -46,7 +46,8 @@ type consumer struct {
 	backoff       time.Duration // after a failed pull or pop
 
 	ready         chan struct{}
-	stop          chan struct{}
+	ctx           context.Context // ends when Close begins, under mu; pullers and poppers derive theirs from it
+	cancel        context.CancelFunc
 	needRebalance chan struct{} // triggers a route update and a rebalance
 	needHeartbeat chan struct{}
 	work          chan workItem
@@ -67,7 +68,6 @@ type consumer struct {
 	localOffsets map[protocol.MessageQueue]int64 // for broadcasting: the offsets of released queues
 	balanced     bool                            // a rebalance has succeeded
 	isReady      bool
-	closed       bool
 }
 
 // NewConsumer joins the group. It returns before queues are assigned: see Ready.
@@ -111,11 +111,12 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 		cfg: cfg, nameServers: d.nameServers, id: clientID(cfg.Instance), strategy: strategyFor(&cfg),
 		tags: workloads.SelectedTags(cfg.Tags), signsRequests: d.opts.Access.Credentials != nil, backoff: cmp.Or(d.opts.PullBackoff, defaultBackoff),
 		topics: cfg.Topics(), subVersion: time.Now().UnixMilli(), started: time.Now(),
-		ready: make(chan struct{}), stop: make(chan struct{}), needRebalance: make(chan struct{}, 1), needHeartbeat: make(chan struct{}, 1),
+		ready: make(chan struct{}), needRebalance: make(chan struct{}, 1), needHeartbeat: make(chan struct{}, 1),
 		work: make(chan workItem, max(1, cfg.Threads)), retryRoute: &route{}, seenBrokers: brokerLastSeen{},
 		owned: map[protocol.MessageQueue]*puller{}, releasing: map[protocol.MessageQueue]bool{},
 		poppers: map[popSource]*popper{}, locating: make(chan struct{}, maxConcurrent), localOffsets: map[protocol.MessageQueue]int64{},
 	}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
 	opts := d.opts
 	if cfg.Mode == driver.Pop {
 		opts.JSONHeaders = true // POP request codes do not fit in the binary header
@@ -186,37 +187,34 @@ func (c *consumer) onResetOffset(r *remoting.Request) {
 }
 
 func (c *consumer) maintain() {
-	beat, balance := newTicker(heartbeatInterval, c.cfg.Stagger), newTicker(rebalanceInterval, c.cfg.Stagger)
-	commit, lock := newTicker(commitInterval, c.cfg.Stagger), newTicker(lockInterval, c.cfg.Stagger)
+	beat, balance := staggeredTicks(c.ctx, heartbeatInterval, c.cfg.Stagger), staggeredTicks(c.ctx, rebalanceInterval, c.cfg.Stagger)
+	commit, lock := staggeredTicks(c.ctx, commitInterval, c.cfg.Stagger), staggeredTicks(c.ctx, lockInterval, c.cfg.Stagger)
 	retry, relock := time.NewTimer(0), time.NewTimer(0) // the first rebalance and lock
-	for _, t := range []interface{ Stop() }{beat, balance, commit, lock} {
-		defer t.Stop()
-	}
 	defer retry.Stop()
 	defer relock.Stop()
 	for {
 		var rebalanced error
 		select {
-		case <-c.stop:
+		case <-c.ctx.Done():
 			return
-		case <-commit.C:
+		case <-commit:
 			for _, p := range c.pullers() {
 				p.commit()
 			}
 			continue
-		case <-beat.C:
+		case <-beat:
 			c.runStep(driver.OpMembership, c.heartbeat) //nolint:errcheck // logged; the next one follows
 			continue
 		case <-c.needHeartbeat:
 			c.runStep(driver.OpMembership, c.heartbeat) //nolint:errcheck // logged; the puller triggers another one
 			continue
-		case <-lock.C:
+		case <-lock:
 		case <-relock.C:
 		case <-c.needRebalance:
 			rebalanced = c.runStep(driver.OpMembership, c.rebalance)
 		case <-retry.C:
 			rebalanced = c.runStep(driver.OpMembership, c.rebalance)
-		case <-balance.C:
+		case <-balance:
 			rebalanced = c.runStep(driver.OpMembership, c.rebalance)
 		}
 		if rebalanced != nil {
@@ -230,17 +228,8 @@ func (c *consumer) maintain() {
 
 // runStep runs one maintenance step with a timeout, and reports its error.
 func (c *consumer) runStep(op driver.Op, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
 	defer cancel()
-	stopped := make(chan struct{})
-	defer close(stopped)
-	go func() {
-		select {
-		case <-c.stop:
-			cancel()
-		case <-stopped:
-		}
-	}()
 	err := f(ctx)
 	if err != nil && ctx.Err() == nil {
 		c.nameServers.reportError(op, err)
@@ -257,13 +246,12 @@ func (c *consumer) pullers() []*puller {
 // Close stops pulling, waits for running handlers, commits offsets and leaves the group. ctx bounds the wait.
 func (c *consumer) Close(ctx context.Context) error {
 	c.mu.Lock()
-	if c.closed {
+	if c.ctx.Err() != nil {
 		c.mu.Unlock()
 		return nil
 	}
-	c.closed = true
+	c.cancel()
 	c.mu.Unlock()
-	close(c.stop)
 	c.nameServers.watchers.remove(c.topics[0], c.needRebalance)
 	finished := make(chan struct{})
 	go func() { c.workers.Wait(); close(finished) }()
@@ -273,7 +261,7 @@ func (c *consumer) Close(ctx context.Context) error {
 	case <-ctx.Done():
 		err = i18n.Errorf("consumer %s: handlers still running: %w", c.cfg.Instance, ctx.Err())
 	}
-	c.maintainer.Wait() // returns promptly, because c.stop cancels its step
+	c.maintainer.Wait() // returns promptly, because c.ctx cancels its step
 	c.releases.Wait()
 	err = errors.Join(err, c.leave(ctx))
 	c.client.Close()

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -29,8 +30,9 @@ type popper struct {
 	popSource
 	c       *consumer
 	addr    atomic.Pointer[string]
-	moved   chan struct{} // the broker has another master
-	stop    chan struct{}
+	moved   chan struct{}   // the broker has another master
+	ctx     context.Context // ends when the broker goes away or the consumer is closed
+	halt    context.CancelFunc
 	started bool // guarded by consumer.mu
 }
 
@@ -49,7 +51,7 @@ type popBatch struct {
 func (c *consumer) updatePoppers(queues []routedQueue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed {
+	if c.ctx.Err() != nil {
 		return
 	}
 	there := map[popSource]bool{}
@@ -58,7 +60,8 @@ func (c *consumer) updatePoppers(queues []routedQueue) {
 		there[from] = true
 		p := c.poppers[from]
 		if p == nil {
-			p = &popper{c: c, popSource: from, moved: make(chan struct{}, 1), stop: make(chan struct{})}
+			p = &popper{c: c, popSource: from, moved: make(chan struct{}, 1)}
+			p.ctx, p.halt = context.WithCancel(c.ctx)
 			c.poppers[from] = p
 			p.addr.Store(&q.Addr)
 			c.loops.Go(p.run)
@@ -70,7 +73,7 @@ func (c *consumer) updatePoppers(queues []routedQueue) {
 	for name, p := range c.poppers {
 		if !there[name] {
 			delete(c.poppers, name)
-			close(p.stop)
+			p.halt()
 		}
 	}
 	c.balanced = true
@@ -90,9 +93,7 @@ func (p *popper) run() {
 			if b.addr != *p.addr.Load() { // the old master may be frozen, so do not wait for it
 				b = p.sendPop()
 			}
-		case <-p.stop:
-			return
-		case <-p.c.stop:
+		case <-p.ctx.Done():
 			return
 		}
 	}
@@ -167,9 +168,7 @@ func (p *popper) deliver(b *popBatch) bool {
 	for i := range b.msgs {
 		select {
 		case p.c.work <- workItem{b, i}:
-		case <-p.stop:
-			return false
-		case <-p.c.stop:
+		case <-p.ctx.Done():
 			return false
 		}
 	}
@@ -184,7 +183,7 @@ func (p *popper) handleFailure(err error) bool {
 	if !protocol.IsResponseError(err) && !errors.Is(err, remoting.ErrTimeout) {
 		driver.Notify(p.c.needRebalance)
 	}
-	return p.c.pause(p.c.backoff, p.stop)
+	return driver.Sleep(p.ctx, p.c.backoff)
 }
 
 // begin reports whether a message may still be handled. Like Java's client, it skips messages whose invisible

@@ -38,7 +38,8 @@ type producer struct {
 	seenBrokers   brokerLastSeen // owned by routeLoop
 	needRoute     chan struct{}
 	needHeartbeat chan struct{}
-	stop          chan struct{}
+	ctx           context.Context // ends when Close begins
+	cancel        context.CancelFunc
 	closed        chan struct{} // closed when Close stops waiting
 	loops         sync.WaitGroup
 	inFlight      inFlight
@@ -59,9 +60,10 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	}
 	p := &producer{
 		cfg: cfg, nameServers: d.nameServers, client: d.opts.client(max(cfg.MaxInFlight+16, 64)), id: clientID(cfg.Instance),
-		needRoute: make(chan struct{}, 1), needHeartbeat: make(chan struct{}, 1), stop: make(chan struct{}), closed: make(chan struct{}),
+		needRoute: make(chan struct{}, 1), needHeartbeat: make(chan struct{}, 1), closed: make(chan struct{}),
 		inFlight: inFlight{idle: make(chan struct{})}, seenBrokers: brokerLastSeen{}, topics: topics,
 	}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.applyRoutes(routes) //nolint:errcheck // nothing can be missing yet
 	p.client.Handle(protocol.CodeCheckTransactionState, p.onCheckTransaction, remoting.Inline())
 	p.client.Handle(protocol.CodePushReplyMessageToClient, p.onReply, remoting.Inline())
@@ -131,22 +133,19 @@ func (p *producer) requestRoute() { driver.Notify(p.needRoute) }
 
 // routeLoop keeps the route up to date.
 func (p *producer) routeLoop() {
-	look := newTicker(routeInterval, p.cfg.Stagger)
-	defer look.Stop()
+	look := staggeredTicks(p.ctx, routeInterval, p.cfg.Stagger)
 	for {
 		select {
-		case <-p.stop:
+		case <-p.ctx.Done():
 			return
-		case <-look.C:
+		case <-look:
 			p.runStep(p.refreshRoute) //nolint:errcheck // logged; the next one follows
 		case <-p.needRoute:
 			p.runStep(p.refreshRoute) //nolint:errcheck // logged; failed sends trigger another lookup
 			if p.cfg.Transaction || p.cfg.Request {
 				driver.Notify(p.needHeartbeat)
 			}
-			select {
-			case <-time.After(routeRetry):
-			case <-p.stop:
+			if !driver.Sleep(p.ctx, routeRetry) {
 				return
 			}
 		}
@@ -169,13 +168,12 @@ func (p *producer) runStep(f func(context.Context) error) error {
 // routeLoop, because a heartbeat to a stalled master blocks for seconds and must not delay finding the new
 // master.
 func (p *producer) heartbeatLoop() {
-	beat := newTicker(heartbeatInterval, p.cfg.Stagger)
-	defer beat.Stop()
+	beat := staggeredTicks(p.ctx, heartbeatInterval, p.cfg.Stagger)
 	for {
 		select {
-		case <-p.stop:
+		case <-p.ctx.Done():
 			return
-		case <-beat.C:
+		case <-beat:
 		case <-p.needHeartbeat:
 		}
 		if p.runStep(p.heartbeat) != nil {
@@ -230,7 +228,7 @@ func (p *producer) Close(ctx context.Context) error {
 	if !p.inFlight.close() {
 		return nil
 	}
-	close(p.stop)
+	p.cancel()
 	var err error
 	select {
 	case <-p.inFlight.idle:

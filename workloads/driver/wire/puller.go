@@ -30,8 +30,8 @@ type puller struct {
 	c             *consumer
 	q             protocol.MessageQueue
 	addr          atomic.Pointer[string]
-	stop          chan struct{}
-	halted        sync.Once
+	ctx           context.Context           // ends when the puller is halted or the consumer is closed
+	halt          context.CancelFunc        // stops the puller; workers skip the messages that they have not begun
 	located       bool                      // the start offset is known; guarded by consumer.mu
 	predecessor   *puller                   // the puller that had the queue until its offset was reset, or nil
 	orderlyResult chan bool                 // in sequential mode: whether the current message succeeded
@@ -76,9 +76,10 @@ type pullBatch struct {
 
 func newPuller(c *consumer, t routedQueue) *puller {
 	p := &puller{
-		c: c, q: t.MessageQueue, stop: make(chan struct{}), responses: make(chan *pullBatch, 1), orderlyResult: make(chan bool, 1),
+		c: c, q: t.MessageQueue, responses: make(chan *pullBatch, 1), orderlyResult: make(chan bool, 1),
 		emptied: make(chan struct{}, 1), locked: make(chan struct{}, 1), moved: make(chan struct{}, 1),
 	}
+	p.ctx, p.halt = context.WithCancel(c.ctx)
 	p.addr.Store(&t.Addr)
 	p.previous.Store(-1)
 	p.header = protocol.PullMessageRequestHeader{
@@ -91,33 +92,10 @@ func newPuller(c *consumer, t routedQueue) *puller {
 	return p
 }
 
-// halt stops the puller. Workers skip the messages that they have not begun.
-func (p *puller) halt() { p.halted.Do(func() { close(p.stop) }) }
-
-func (p *puller) stopped() bool {
-	select {
-	case <-p.stop:
-		return true
-	case <-p.c.stop:
-		return true
-	default:
-		return false
-	}
-}
+func (p *puller) stopped() bool { return p.ctx.Err() != nil }
 
 // pause waits for d. It returns false if the puller has been stopped.
-func (p *puller) pause(d time.Duration) bool { return p.c.pause(d, p.stop) }
-
-// pause waits for d. It returns false if stop or the consumer is closed first.
-func (c *consumer) pause(d time.Duration, stop <-chan struct{}) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-stop:
-	case <-c.stop:
-	}
-	return false
-}
+func (p *puller) pause(d time.Duration) bool { return driver.Sleep(p.ctx, d) }
 
 // run pulls until the queue goes away or the consumer is closed.
 func (p *puller) run() {
@@ -153,9 +131,7 @@ func (p *puller) awaitResponse() (b *pullBatch, ok bool) {
 			return b, true
 		case <-p.moved:
 			p.resendPull()
-		case <-p.stop:
-			return nil, false
-		case <-p.c.stop:
+		case <-p.ctx.Done():
 			return nil, false
 		}
 	}

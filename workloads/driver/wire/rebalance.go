@@ -256,7 +256,7 @@ func allocateAveragely(queues []routedQueue, members []string, me string) []rout
 func (c *consumer) updateAssignment(mine map[protocol.MessageQueue]routedQueue, missing map[string]bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed {
+	if c.ctx.Err() != nil {
 		return
 	}
 	for q, p := range c.owned {
@@ -291,7 +291,7 @@ func (c *consumer) start(p *puller) {
 func (c *consumer) restart(p *puller, offset int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed || c.owned[p.q] != p {
+	if c.ctx.Err() != nil || c.owned[p.q] != p {
 		return
 	}
 	level := slog.LevelDebug
@@ -412,9 +412,7 @@ func (p *puller) awaitLock() bool {
 	for p.c.strategy.locks && !p.hasValidLock() {
 		select {
 		case <-p.locked:
-		case <-p.stop:
-			return false
-		case <-p.c.stop:
+		case <-p.ctx.Done():
 			return false
 		}
 	}

@@ -68,7 +68,7 @@ func (c *consumer) runWorker() {
 	var r driver.Received
 	for {
 		select {
-		case <-c.stop:
+		case <-c.ctx.Done():
 			return
 		case it := <-c.work:
 			if it.from.begin() {
@@ -96,8 +96,7 @@ func (p *puller) dispatch(b *pullBatch, i int) bool {
 	select {
 	case p.c.work <- workItem{b, i}:
 		return true
-	case <-p.stop:
-	case <-p.c.stop:
+	case <-p.ctx.Done():
 	}
 	return false
 }
@@ -121,9 +120,7 @@ func (p *puller) deliverAndCommit(b *pullBatch) bool {
 	for !p.empty() {
 		select {
 		case <-p.emptied:
-		case <-p.stop:
-			return false
-		case <-p.c.stop:
+		case <-p.ctx.Done():
 			return false
 		}
 	}
@@ -151,8 +148,7 @@ func (p *puller) handleOnce(b *pullBatch, i int) bool {
 	select {
 	case done := <-p.orderlyResult:
 		return done
-	case <-p.stop:
-	case <-p.c.stop:
+	case <-p.ctx.Done():
 	}
 	return false
 }

@@ -11,10 +11,9 @@ import (
 func TestTickerIsStaggered(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		start, tick := time.Now(), newTicker(4*time.Second, 0.25)
-		defer tick.Stop()
+		start, tick := time.Now(), staggeredTicks(t.Context(), 4*time.Second, 0.25)
 		for _, want := range []time.Duration{3 * time.Second, 7 * time.Second} {
-			<-tick.C
+			<-tick
 			if got := time.Since(start); got != want {
 				t.Errorf("a tick after %s, want %s", got, want)
 			}

@@ -245,7 +245,7 @@ func (p *puller) awaitIdle() {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	limit := time.Now().Add(releaseTimeout)
-	for stop := p.c.stop; p.busy(); {
+	for stop := p.c.ctx.Done(); p.busy(); {
 		select {
 		case <-stop:
 			stop, limit = nil, time.Now().Add(releaseTimeout)

@@ -49,7 +49,7 @@ func TestCommitsAreNotReordered(t *testing.T) {
 // An offset that has not changed is committed again only to a new master.
 func TestNewMasterGetsTheOffset(t *testing.T) {
 	t.Parallel()
-	p := newPuller(&consumer{}, routedQueue{Addr: "old"})
+	p := newPuller(&consumer{ctx: t.Context()}, routedQueue{Addr: "old"})
 	p.located, p.position = true, 45
 	for _, master := range []string{"old", "new"} {
 		p.setMaster(master)
@@ -68,7 +68,7 @@ func TestNewMasterGetsTheOffset(t *testing.T) {
 // messages that they have processed.
 func TestIdleMeansProcessed(t *testing.T) {
 	t.Parallel()
-	c := &consumer{cfg: driver.ConsumerConfig{Group: "cg"}, topics: []string{"orders"}, stop: make(chan struct{}), strategy: consumeStrategy{prefetch: true}}
+	c := &consumer{cfg: driver.ConsumerConfig{Group: "cg"}, topics: []string{"orders"}, ctx: t.Context(), strategy: consumeStrategy{prefetch: true}}
 	for round := range int64(3000) {
 		p := newPuller(c, routedQueue{MessageQueue: protocol.MessageQueue{Topic: "orders"}})
 		b := &pullBatch{p: p, msgs: make([]protocol.Message, 1), next: round + 1}

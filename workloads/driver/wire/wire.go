@@ -157,31 +157,14 @@ func nodeAt(cl *remoting.Client, addr string) admin.Client {
 // address@instance.
 func clientID(instance string) string { return protocol.LocalIPv4().String() + "@" + instance }
 
-// ticker is like time.Ticker, with a phase offset.
-type ticker struct {
-	C    chan struct{}
-	stop chan struct{}
-}
-
-// newTicker returns a ticker whose first tick comes early by the share stagger of the period.
-// Like time.Ticker, it drops ticks for a slow receiver.
-func newTicker(period time.Duration, stagger float64) *ticker {
-	t := &ticker{C: make(chan struct{}, 1), stop: make(chan struct{})}
-	timer := time.NewTimer(period - time.Duration(stagger*float64(period)))
+// staggeredTicks is like time.Tick until ctx ends, but the first tick comes early by the share stagger of the period.
+// Like time.Tick, it drops ticks for a slow receiver.
+func staggeredTicks(ctx context.Context, period time.Duration, stagger float64) <-chan struct{} {
+	ticks := make(chan struct{}, 1)
 	go func() {
-		defer timer.Stop()
-		for {
-			select {
-			case <-timer.C:
-				timer.Reset(period)
-				driver.Notify(t.C)
-			case <-t.stop:
-				return
-			}
+		for wait := period - time.Duration(stagger*float64(period)); driver.Sleep(ctx, wait); wait = period {
+			driver.Notify(ticks)
 		}
 	}()
-	return t
+	return ticks
 }
-
-// Stop ends the ticks. It must be called exactly once.
-func (t *ticker) Stop() { close(t.stop) }
