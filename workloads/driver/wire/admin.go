@@ -94,7 +94,7 @@ func coversAll(r *route, masters map[string]string) bool {
 func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 	failed := a.deleteAtMasters(ctx, func(master admin.Client) error { return master.DeleteTopic(ctx, topic) })
 	for _, addr := range a.nameServers.addrs {
-		failed = errors.Join(failed, a.node(addr).DeleteRoute(ctx, topic, ""))
+		failed = errors.Join(failed, a.Node(addr).DeleteRoute(ctx, topic, ""))
 	}
 	if failed != nil {
 		return i18n.Errorf("deleting topic %s: %w", topic, failed)
@@ -144,11 +144,8 @@ func (a *Admin) forMasters(ctx context.Context, f func(admin.Client) error) erro
 	return failed
 }
 
-// node returns a client for one node that limits the time of each request.
-func (a *Admin) node(addr string) admin.Client { return a.nodeWithin(addr, adminTimeout) }
-
 // Node returns a client for any request to the node at addr, over the connections of a and with its timeout.
-func (a *Admin) Node(addr string) admin.Client { return a.node(addr) }
+func (a *Admin) Node(addr string) admin.Client { return a.nodeWithin(addr, adminTimeout) }
 
 func (a *Admin) nodeWithin(addr string, timeout time.Duration) admin.Client {
 	return admin.New(func(ctx context.Context, cmd *protocol.Command) (*protocol.Command, error) {
@@ -170,7 +167,7 @@ func (a *Admin) Ping(ctx context.Context) error {
 	}
 	var failed error
 	for name, addr := range masters {
-		_, err := a.node(addr).Do(ctx, protocol.NewRequest(protocol.CodeGetBrokerConfig, nil))
+		_, err := a.Node(addr).Do(ctx, protocol.NewRequest(protocol.CodeGetBrokerConfig, nil))
 		switch {
 		case errors.Is(err, driver.ErrUnauthenticated): // the other masters would say the same
 			return i18n.Errorf("broker %s: %w", name, err)
@@ -192,12 +189,7 @@ func (a *Admin) completeRoute(ctx context.Context, topic string) (*route, error)
 	if err != nil {
 		return nil, err
 	}
-	var now []string
-	for _, q := range r.readable {
-		if !slices.Contains(now, q.BrokerName) {
-			now = append(now, q.BrokerName)
-		}
-	}
+	now := brokerNames(r.readable)
 	if err := r.checkReadable(topic); err != nil {
 		return nil, err
 	}
@@ -215,10 +207,7 @@ func (a *Admin) completeRoute(ctx context.Context, topic string) (*route, error)
 // checkReadable returns an error if a broker's queues of topic are writable but not readable. Their messages
 // would seem lost, because a group has no lag in queues that it cannot see.
 func (r *route) checkReadable(topic string) error {
-	for i, w := range r.writable {
-		if i > 0 && w.BrokerName == r.writable[i-1].BrokerName {
-			continue
-		}
+	for _, w := range firstOfEachBroker(r.writable) {
 		if !slices.ContainsFunc(r.readable, func(q routedQueue) bool { return q.BrokerName == w.BrokerName }) {
 			return i18n.Errorf("broker %s does not allow topic %s to be read: check brokerPermission and the topic's perm",
 				w.BrokerName, topic)
@@ -238,10 +227,10 @@ func (a *Admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists b
 	}
 	config := groupConfig(&g)
 	for name, addr := range masters {
-		all, err := a.node(addr).GroupConfigs(ctx) // a request for this group alone would create it
+		all, err := a.Node(addr).GroupConfigs(ctx) // a request for this group alone would create it
 		_, has := all.SubscriptionGroupTable[group]
 		if err == nil && !has {
-			err = a.node(addr).CreateGroup(ctx, &config)
+			err = a.Node(addr).CreateGroup(ctx, &config)
 		}
 		if err != nil {
 			return exists, i18n.Errorf("creating group %s on broker %s: %w", group, name, err)
@@ -284,7 +273,7 @@ func (a *Admin) Slaves(ctx context.Context) (map[string]driver.Slave, error) {
 	var requested sync.WaitGroup
 	for name, addr := range masters {
 		requested.Go(func() { // a frozen master must not use up the time of the others
-			status, failed := a.node(addr).HAStatus(ctx)
+			status, failed := a.Node(addr).HAStatus(ctx)
 			mu.Lock()
 			defer mu.Unlock()
 			if failed != nil {
@@ -348,11 +337,11 @@ func (a *Admin) clock(ctx context.Context, addr string) (best driver.Clock, err 
 func (a *Admin) clockOnce(ctx context.Context, addr, id string) (ahead, uncertain time.Duration, err error) {
 	body := producerHeartbeat(id, clockGroup)
 	requested := time.Now()
-	if _, err = a.node(addr).Do(ctx, &protocol.Command{Code: protocol.CodeHeartBeat, Body: body}); err != nil {
+	if _, err = a.Node(addr).Do(ctx, &protocol.Command{Code: protocol.CodeHeartBeat, Body: body}); err != nil {
 		return 0, 0, err
 	}
 	trip := time.Since(requested)
-	table, err := a.node(addr).Producers(ctx)
+	table, err := a.Node(addr).Producers(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -366,7 +355,7 @@ func (a *Admin) clockOnce(ctx context.Context, addr, id string) (ahead, uncertai
 }
 
 func (a *Admin) unregisterClockClient(ctx context.Context, addr, id string) {
-	_, err := a.node(addr).Do(ctx, protocol.NewRequest(protocol.CodeUnregisterClient,
+	_, err := a.Node(addr).Do(ctx, protocol.NewRequest(protocol.CodeUnregisterClient,
 		&protocol.UnregisterClientRequestHeader{ClientID: id, ProducerGroup: clockGroup}))
 	if err != nil {
 		a.nameServers.log.Debug("unregistering the clock probe failed", "broker", addr, "error", err)

@@ -47,12 +47,12 @@ func (a *Admin) HoldLease(ctx context.Context, name string) (release func(contex
 		masters, err := a.nameServers.masters(ctx)
 		failed := fanOut(ctx, stragglerTimeout, maps.Values(masters), func(ctx context.Context, addr string) error {
 			if _, has := created.Load(addr); !has {
-				if err := a.node(addr).CreateGroup(ctx, &config); err != nil {
+				if err := a.Node(addr).CreateGroup(ctx, &config); err != nil {
 					return err
 				}
 				created.Store(addr, true)
 			}
-			_, err := a.node(addr).Do(ctx, heartbeat)
+			_, err := a.Node(addr).Do(ctx, heartbeat)
 			return err
 		})
 		if err = errors.Join(append(failed, err)...); err != nil {

@@ -37,7 +37,7 @@ func (a *Admin) eachQueue(ctx context.Context, r *route, f func(routedQueue, pro
 	stats := map[string]protocol.TopicStatsTable{} // by address
 	for _, q := range r.readable {
 		if _, known := stats[q.Addr]; !known {
-			if stats[q.Addr], err = a.node(q.Addr).TopicStats(ctx, q.Topic); err != nil {
+			if stats[q.Addr], err = a.Node(q.Addr).TopicStats(ctx, q.Topic); err != nil {
 				return err
 			}
 		}
@@ -50,7 +50,7 @@ func (a *Admin) eachQueue(ctx context.Context, r *route, f func(routedQueue, pro
 
 // committedOffset returns the group's offset in q, -1 if it has none.
 func (a *Admin) committedOffset(ctx context.Context, q routedQueue, group string) (int64, error) {
-	at, err := a.node(q.Addr).CommittedOffset(ctx, group, q.MessageQueue)
+	at, err := a.Node(q.Addr).CommittedOffset(ctx, group, q.MessageQueue)
 	if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		return -1, nil
 	}
@@ -105,7 +105,7 @@ func (a *Admin) resetByTime(ctx context.Context, queues []routedQueue, group str
 			continue
 		}
 		requested[q.Addr] = true
-		table, err := a.node(q.Addr).ResetOffset(ctx, &protocol.ResetOffsetRequestHeader{
+		table, err := a.Node(q.Addr).ResetOffset(ctx, &protocol.ResetOffsetRequestHeader{
 			Topic: q.Topic, Group: group, Timestamp: storeTime(at), IsForce: true,
 		})
 		if err != nil {
@@ -130,7 +130,7 @@ func (a *Admin) checkServerSideReset(ctx context.Context, queues []routedQueue) 
 		if i > 0 && q.Addr == queues[i-1].Addr {
 			continue // this broker was checked with the previous queue
 		}
-		config, err := a.node(q.Addr).Config(ctx, admin.Broker)
+		config, err := a.Node(q.Addr).Config(ctx, admin.Broker)
 		if err != nil {
 			return err
 		}
@@ -145,20 +145,20 @@ func (a *Admin) checkServerSideReset(ctx context.Context, queues []routedQueue) 
 // resolveOffset returns the offset in q that corresponds to a position.
 func (a *Admin) resolveOffset(ctx context.Context, q routedQueue, to driver.Place) (int64, error) {
 	if !to.At.IsZero() {
-		return a.node(q.Addr).SearchOffset(ctx, &protocol.SearchOffsetRequestHeader{
+		return a.Node(q.Addr).SearchOffset(ctx, &protocol.SearchOffsetRequestHeader{
 			Topic: q.Topic, QueueID: q.QueueID, BrokerName: q.BrokerName, Timestamp: storeTime(to.At),
 		})
 	}
-	end, err := a.node(q.Addr).MaxOffset(ctx, q.header())
+	end, err := a.Node(q.Addr).MaxOffset(ctx, q.header())
 	if err != nil || to.Offset < 0 {
 		return end, err
 	}
-	begin, err := a.node(q.Addr).MinOffset(ctx, q.header())
+	begin, err := a.Node(q.Addr).MinOffset(ctx, q.header())
 	return max(begin, min(to.Offset, end)), err
 }
 
 func (a *Admin) resetQueue(ctx context.Context, q routedQueue, group string, offset int64) error {
-	_, err := a.node(q.Addr).ResetOffset(ctx, &protocol.ResetOffsetRequestHeader{
+	_, err := a.Node(q.Addr).ResetOffset(ctx, &protocol.ResetOffsetRequestHeader{
 		Topic: q.Topic, Group: group, IsForce: true, QueueID: protocol.Some(q.QueueID), Offset: protocol.Some(offset),
 	})
 	return err
@@ -167,7 +167,7 @@ func (a *Admin) resetQueue(ctx context.Context, q routedQueue, group string, off
 // setCommitted commits an offset and reads it back. While a reset waits for the group's next pull, a broker
 // ignores commits; setCommitted then replaces that reset.
 func (a *Admin) setCommitted(ctx context.Context, q routedQueue, group string, offset int64) error {
-	_, err := a.node(q.Addr).Do(ctx, commitCommand(group, q.MessageQueue, offset))
+	_, err := a.Node(q.Addr).Do(ctx, commitCommand(group, q.MessageQueue, offset))
 	if err != nil {
 		return err
 	}
@@ -187,7 +187,7 @@ func (a *Admin) DeadLetters(ctx context.Context, group string, f func(*driver.Re
 		return i18n.Errorf("dead letters of group %s: %w", group, err)
 	}
 	for name, addr := range masters {
-		stats, err := a.node(addr).TopicStats(ctx, protocol.PrefixDLQ+group)
+		stats, err := a.Node(addr).TopicStats(ctx, protocol.PrefixDLQ+group)
 		if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			continue
 		}

@@ -92,7 +92,7 @@ func (a *Admin) Newest(ctx context.Context, addr, topic, broker string) (int64, 
 
 // HasTopic reports whether the broker at addr has a topic.
 func (a *Admin) HasTopic(ctx context.Context, addr, topic string) (bool, error) {
-	table, err := a.node(addr).TopicConfigs(ctx)
+	table, err := a.Node(addr).TopicConfigs(ctx)
 	if err != nil {
 		return false, i18n.Errorf("topics of %s: %w", addr, err)
 	}

@@ -57,15 +57,20 @@ func (o *Observer) Brokers(ctx context.Context, topic string) ([]string, error) 
 }
 
 // Brokers implements driver.BrokerLister.
-func (a *Admin) Brokers(ctx context.Context, topic string) (names []string, err error) {
+func (a *Admin) Brokers(ctx context.Context, topic string) ([]string, error) {
 	r, err := a.nameServers.route(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
-	for _, q := range firstOfEachBroker(slices.Concat(r.writable, r.readable)) {
+	return brokerNames(slices.Concat(r.writable, r.readable)), nil
+}
+
+// brokerNames returns the names of the brokers of sorted queues.
+func brokerNames(queues []routedQueue) (names []string) {
+	for _, q := range queues {
 		names = append(names, q.BrokerName)
 	}
-	return names, nil
+	return slices.Compact(names)
 }
 
 // firstOfEachBroker returns one of the sorted queues for each broker.
@@ -93,7 +98,7 @@ func (o *Observer) CheckSend(ctx context.Context, group, topic string, types []d
 	for _, q := range firstOfEachBroker(r.writable) {
 		for _, kind := range types {
 			property := typeProperties[kind]
-			_, err := o.admin.node(q.Addr).Do(ctx, &protocol.Command{
+			_, err := o.admin.Node(q.Addr).Do(ctx, &protocol.Command{
 				Code: protocol.CodeSendMessageV2, Body: []byte("rmqbench: may I send?"),
 				Header: &protocol.SendMessageRequestHeader{
 					ProducerGroup: group, Topic: topic, DefaultTopic: topic, DefaultTopicQueueNums: 1, QueueID: math.MaxInt32,
@@ -122,7 +127,7 @@ func (o *Observer) CheckReceive(ctx context.Context, c driver.ConsumerConfig) er
 		if !c.Broadcast || !c.FromLast {
 			continue
 		}
-		if _, err := o.admin.node(q.Addr).MaxOffset(ctx, q.header()); err != nil {
+		if _, err := o.admin.Node(q.Addr).MaxOffset(ctx, q.header()); err != nil {
 			return i18n.Errorf("a broadcast group that begins at the end also needs the permission Get on its topic: %w", err)
 		}
 	}
@@ -199,7 +204,7 @@ func (o *Observer) Members(ctx context.Context, group, topic string) (all []stri
 		return nil, err
 	}
 	for _, q := range firstOfEachBroker(r.readable) {
-		ids, err := o.admin.node(q.Addr).ConsumerIDs(ctx, group)
+		ids, err := o.admin.Node(q.Addr).ConsumerIDs(ctx, group)
 		// Brokers and proxies report a group without members as an error, each in its own words.
 		if err != nil && (!protocol.IsResponseError(err, protocol.RespSystemError, protocol.RespConsumerNotOnline) || driver.IsSetupError(err)) {
 			return nil, err
@@ -221,7 +226,7 @@ func (o *Observer) Commit(ctx context.Context, group, topic string, offsets map[
 	}
 	for _, q := range r.readable {
 		if at, ok := offsets[queueOf(q.MessageQueue)]; ok {
-			if _, err := o.admin.node(q.Addr).Do(ctx, commitCommand(group, q.MessageQueue, at)); err != nil {
+			if _, err := o.admin.Node(q.Addr).Do(ctx, commitCommand(group, q.MessageQueue, at)); err != nil {
 				return err
 			}
 		}

@@ -139,7 +139,7 @@ func (a *Admin) createBatch(ctx context.Context, addr string, topics []string, c
 		header.Attributes = protocol.Some(change + "=" + value)
 	}
 	for _, header.Topic = range topics {
-		if err := a.node(addr).CreateTopic(ctx, &header); err != nil {
+		if err := a.Node(addr).CreateTopic(ctx, &header); err != nil {
 			return err
 		}
 	}

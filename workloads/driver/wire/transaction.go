@@ -47,7 +47,7 @@ func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMess
 		Topic: c.to.topic, ProducerGroup: c.p.cfg.Group, TranStateTableOffset: half, CommitLogOffset: logOffset,
 		CommitOrRollback: transactionFlags[action], MsgID: response.TransactionID, TransactionID: response.TransactionID, BrokerName: c.to.name,
 	})
-	err = c.p.client.GoTimeout(c.to.addr, cmd, c.p.cfg.Timeout, func(resp *protocol.Command, err error) {
+	complete := func(resp *protocol.Command, err error) {
 		if err == nil {
 			err = responseError(resp)
 		}
@@ -55,9 +55,9 @@ func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMess
 			res = unresolvedResult(res, i18n.Errorf("ending the transaction: %w", err))
 		}
 		c.finish(res)
-	})
-	if err != nil {
-		c.finish(unresolvedResult(res, i18n.Errorf("ending the transaction: %w", err)))
+	}
+	if err := c.p.client.GoTimeout(c.to.addr, cmd, c.p.cfg.Timeout, complete); err != nil {
+		complete(nil, err)
 	}
 }
 

@@ -154,17 +154,15 @@ func (p *puller) commit() {
 	if done == nil {
 		return
 	}
-	cmd := commitCommand(p.c.cfg.Group, p.q, next.offset)
-	err := p.c.client.GoTimeout(next.addr, cmd, requestTimeout, func(resp *protocol.Command, err error) {
+	complete := func(resp *protocol.Command, err error) {
 		if err == nil {
 			err = responseError(resp)
 		}
 		p.c.nameServers.reportError(driver.OpCommit, err)
 		p.endCommit(next, err == nil, done)
-	})
-	if err != nil {
-		p.c.nameServers.reportError(driver.OpCommit, err)
-		p.endCommit(next, false, done)
+	}
+	if err := p.c.client.GoTimeout(next.addr, commitCommand(p.c.cfg.Group, p.q, next.offset), requestTimeout, complete); err != nil {
+		complete(nil, err)
 	}
 }
 
