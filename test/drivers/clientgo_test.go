@@ -88,7 +88,7 @@ func newClientGoTarget(t *testing.T, names, broker string, java bool) *clientGoT
 	quiet := slog.New(slog.DiscardHandler)
 	g := &clientGoTarget{broker: broker, java: java, client: benchAccess.Client()}
 	var err error
-	if g.Driver, err = clientgo.New(clientgo.Options{NameServers: []string{names}, Log: quiet, AccessKey: benchUser.AccessKey, SecretKey: benchUser.SecretKey}); err != nil {
+	if g.Driver, err = clientgo.New(driver.Options{Addresses: []string{names}, Log: quiet, User: benchUser.AccessKey, Password: benchUser.SecretKey}); err != nil {
 		t.Fatal(err)
 	}
 	if g.admin, err = wire.NewAdmin(wire.Options{NameServers: []string{names}, Log: quiet, Access: benchAccess}); err != nil {

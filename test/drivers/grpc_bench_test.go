@@ -16,7 +16,6 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgrpc"
 	"rmqbench/workloads/driver/grpc"
-	"rmqbench/workloads/driver/grpcapi"
 	"rmqbench/workloads/driver/wire"
 )
 
@@ -32,7 +31,7 @@ func BenchmarkGRPCDrivers(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer admin.Close()
-	options := grpcapi.Options{Endpoints: cluster.Endpoints(profiles.GRPC)}
+	options := driver.Options{Addresses: cluster.Endpoints(profiles.GRPC)}
 	for _, work := range []string{"send", "send-and-receive"} {
 		b.Run(work, func(b *testing.B) {
 			var loads []*closedLoad
@@ -67,7 +66,7 @@ type closedLoad struct {
 	pending  sync.WaitGroup // counts events
 }
 
-func startClosedLoad(b *testing.B, name string, o grpcapi.Options, topic string, consume bool) *closedLoad {
+func startClosedLoad(b *testing.B, name string, o driver.Options, topic string, consume bool) *closedLoad {
 	const inFlight = 256
 	var d driver.Driver
 	var err error

@@ -19,7 +19,6 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgo"
 	"rmqbench/workloads/driver/clientgrpc"
-	"rmqbench/workloads/driver/grpcapi"
 	"rmqbench/workloads/driver/wire"
 )
 
@@ -121,9 +120,9 @@ func (s *shop) startBilling(overGRPC bool) {
 	var client driver.Driver
 	var err error
 	if overGRPC {
-		client, err = clientgrpc.New(grpcapi.Options{Endpoints: []string{s.endpoint}})
+		client, err = clientgrpc.New(driver.Options{Addresses: []string{s.endpoint}})
 	} else {
-		client, err = clientgo.New(clientgo.Options{NameServers: []string{s.nameServer}})
+		client, err = clientgo.New(driver.Options{Addresses: []string{s.nameServer}})
 	}
 	s.must(err)
 	member, err := client.NewConsumer(s.Context(), driver.ConsumerConfig{

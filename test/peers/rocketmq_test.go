@@ -15,7 +15,6 @@ import (
 	"rmqbench/workloads/driver/clientgo"
 	"rmqbench/workloads/driver/clientgrpc"
 	"rmqbench/workloads/driver/grpc"
-	"rmqbench/workloads/driver/grpcapi"
 	"rmqbench/workloads/driver/wire"
 )
 
@@ -32,13 +31,13 @@ func TestClientGo(t *testing.T) {
 	// See clientgo for what the client leaves behind.
 	s := subject{capabilities: clientgo.Capabilities, daemons: []string{"apache/rocketmq-client-go"}}
 	runOnRefbroker(t, s, false, func(address, password string) (driver.Driver, error) {
-		return clientgo.New(clientgo.Options{NameServers: []string{address}, Log: quiet, AccessKey: user, SecretKey: password})
+		return clientgo.New(driver.Options{Addresses: []string{address}, Log: quiet, User: user, Password: password})
 	})
 }
 
 func TestGRPC(t *testing.T) {
 	runOnRefbroker(t, subject{capabilities: grpc.Capabilities}, true, func(address, password string) (driver.Driver, error) {
-		return grpc.New(grpcapi.Options{Endpoints: []string{address}, AccessKey: user, SecretKey: password})
+		return grpc.New(driver.Options{Addresses: []string{address}, User: user, Password: password})
 	})
 }
 
@@ -46,7 +45,7 @@ func TestClientGRPC(t *testing.T) {
 	skipUnderRaceDetector(t)
 	s := subject{capabilities: clientgrpc.Capabilities, resends: true, overtakes: true, daemons: []string{"time.Sleep"}}
 	runOnRefbroker(t, s, true, func(address, password string) (driver.Driver, error) {
-		return clientgrpc.New(grpcapi.Options{Endpoints: []string{address}, AccessKey: user, SecretKey: password})
+		return clientgrpc.New(driver.Options{Addresses: []string{address}, User: user, Password: password})
 	})
 }
 

@@ -17,7 +17,6 @@ import (
 	"rmqbench/workloads/driver/clientgo"
 	"rmqbench/workloads/driver/clientgrpc"
 	"rmqbench/workloads/driver/grpc"
-	"rmqbench/workloads/driver/grpcapi"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/load"
 )
@@ -56,16 +55,16 @@ func (t *target) newDriver(name string) (driver.Driver, error) {
 	case wire.Name:
 		return wire.New(wire.Options{NameServers: []string{t.addr}, Log: quiet})
 	case clientgo.Name:
-		return clientgo.New(clientgo.Options{NameServers: []string{t.addr}, Log: quiet})
+		return clientgo.New(driver.Options{Addresses: []string{t.addr}, Log: quiet})
 	}
 	proxy, err := t.startProxy()
 	switch {
 	case err != nil:
 		return nil, err
 	case name == grpc.Name:
-		return grpc.New(grpcapi.Options{Endpoints: []string{proxy}})
+		return grpc.New(driver.Options{Addresses: []string{proxy}})
 	}
-	return clientgrpc.New(grpcapi.Options{Endpoints: []string{proxy}})
+	return clientgrpc.New(driver.Options{Addresses: []string{proxy}})
 }
 
 func (r rig) Close() {

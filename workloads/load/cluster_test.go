@@ -51,7 +51,7 @@ var drivers = map[string]func(ns []string) (driver.Driver, error){
 		return wire.New(wire.Options{NameServers: ns, Log: quiet})
 	},
 	clientgo.Name: func(ns []string) (driver.Driver, error) {
-		return clientgo.New(clientgo.Options{NameServers: ns, Log: quiet})
+		return clientgo.New(driver.Options{Addresses: ns, Log: quiet})
 	},
 }
 

@@ -171,7 +171,7 @@ func firstRoutes(ctx context.Context, servers, topics []string,
 }
 
 func (r *run) advertisedOverGRPC(ctx context.Context, endpoint, topic string) (map[string]string, error) {
-	proxies, err := grpcapi.New(grpcapi.OptionsOf(r.driverOptions([]string{endpoint}, r.log)))
+	proxies, err := grpcapi.New(r.driverOptions([]string{endpoint}, r.log))
 	if err != nil {
 		return nil, err
 	}

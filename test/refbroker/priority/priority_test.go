@@ -22,7 +22,6 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgrpc"
 	"rmqbench/workloads/driver/grpc"
-	"rmqbench/workloads/driver/grpcapi"
 	"rmqbench/workloads/driver/wire"
 )
 
@@ -48,7 +47,7 @@ func testCluster(t *testing.T, nameServer, proxy string) {
 	run("factor", testFactor)
 	run("retries", testRetries)
 	log := slog.New(slog.DiscardHandler)
-	proxies := grpcapi.Options{Endpoints: []string{proxy}}
+	proxies := driver.Options{Addresses: []string{proxy}}
 	for name, open := range map[string]func() (driver.Driver, error){
 		wire.Name: func() (driver.Driver, error) {
 			return wire.New(wire.Options{NameServers: []string{nameServer}, Log: log})

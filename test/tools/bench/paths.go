@@ -15,7 +15,6 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/grpc"
-	"rmqbench/workloads/driver/grpcapi"
 )
 
 // These stages measure the paths besides plain sends and pulls. The brokers keep their defaults, except for what a
@@ -88,7 +87,7 @@ func prepareProxy(ctx context.Context, t *target) error {
 
 // useGRPC replaces the target's driver with the gRPC driver.
 func (t *target) useGRPC(endpoints []string) error {
-	d, err := grpc.New(grpcapi.Options{Endpoints: endpoints})
+	d, err := grpc.New(driver.Options{Addresses: endpoints})
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ package clientgo
 
 import (
 	"context"
+	"crypto/tls"
 	"sync/atomic"
 	"testing"
 
@@ -35,7 +36,7 @@ func TestAccess(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Close()
-	d, err := New(Options{NameServers: []string{addr.String()}, AccessKey: "bench", SecretKey: "hush", TLS: true})
+	d, err := New(driver.Options{Addresses: []string{addr.String()}, User: "bench", Password: "hush", TLS: new(tls.Config)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,6 +54,7 @@
 package clientgo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -76,15 +77,6 @@ import (
 	"rmqbench/workloads/driver/rocketmq"
 )
 
-// Options configure a Driver. NameServers is required.
-type Options struct {
-	NameServers []string     // host:port
-	Log         *slog.Logger // the client's own log goes there, at level debug
-
-	AccessKey, SecretKey string // for a target with access control, else empty
-	TLS                  bool   // the client does not check certificates
-}
-
 // Name is the driver's name on the command line.
 const Name = "client-go"
 
@@ -92,9 +84,7 @@ const Name = "client-go"
 var Spec = driver.Spec{
 	Name: Name, Systems: []string{"rocketmq"}, Protocol: "remoting", SkipsTLSVerification: true,
 	Describe: rocketmq.WithoutOptions(Name, Capabilities),
-	New: func(o driver.Options) (driver.Driver, error) {
-		return New(Options{NameServers: o.Addresses, Log: o.Log, AccessKey: o.User, SecretKey: o.Password, TLS: o.TLS != nil})
-	},
+	New:      func(o driver.Options) (driver.Driver, error) { return New(o) },
 }
 
 const neverCompress = math.MaxInt
@@ -131,27 +121,25 @@ type Driver struct {
 var _ driver.Driver = (*Driver)(nil)
 
 // New returns a driver. It looks up host names now, because the client takes only addresses. All clients of a process
-// share the log and the choice of TLS: those of the last New count.
-func New(opts Options) (*Driver, error) {
-	if len(opts.NameServers) == 0 {
+// share the log and the choice of TLS: those of the last New count. The client does not check certificates, and its
+// own log goes to opts.Log at level debug.
+func New(opts driver.Options) (*Driver, error) {
+	if len(opts.Addresses) == 0 {
 		return nil, i18n.Errorf("client-go: no name server given")
 	}
 	d := &Driver{
-		log: opts.Log, credentials: primitive.Credentials{AccessKey: opts.AccessKey, SecretKey: opts.SecretKey},
+		log: cmp.Or(opts.Log, slog.Default()), credentials: primitive.Credentials{AccessKey: opts.User, SecretKey: opts.Password},
 		broadcasters: map[broadcaster]bool{},
 	}
-	for _, a := range opts.NameServers {
+	for _, a := range opts.Addresses {
 		addr, err := resolve(a)
 		if err != nil {
 			return nil, i18n.Errorf("client-go: name server %q: %w", a, err)
 		}
 		d.nameServers = append(d.nameServers, addr)
 	}
-	if d.log == nil {
-		d.log = slog.Default()
-	}
 	setLog(d.log)
-	setTLS(opts.TLS)
+	setTLS(opts.TLS != nil)
 	return d, nil
 }
 

@@ -137,7 +137,7 @@ func TestSendsAreBoundedAndReportedOnce(t *testing.T) {
 func TestAddresses(t *testing.T) {
 	t.Parallel()
 	for addr, want := range map[string]string{"127.0.0.1:9876": "127.0.0.1:9876", "localhost:1": "127.0.0.1:1", "x": "", "127.0.0.1:http": "", "127.0.0.1:70000": ""} {
-		d, err := New(Options{NameServers: []string{addr}})
+		d, err := New(driver.Options{Addresses: []string{addr}})
 		if (err == nil) != (want != "") {
 			t.Errorf("%s: error %v", addr, err)
 		}
@@ -145,14 +145,14 @@ func TestAddresses(t *testing.T) {
 			t.Errorf("%s became %s, want %s", addr, d.nameServers[0], want)
 		}
 	}
-	if _, err := New(Options{}); err == nil {
+	if _, err := New(driver.Options{}); err == nil {
 		t.Error("no name server was no error")
 	}
 }
 
 func TestLogGoesToSlog(t *testing.T) {
 	var text strings.Builder
-	if _, err := New(Options{NameServers: []string{"127.0.0.1:1"}, Log: slog.New(slog.NewTextHandler(&text, &slog.HandlerOptions{Level: slog.LevelDebug}))}); err != nil {
+	if _, err := New(driver.Options{Addresses: []string{"127.0.0.1:1"}, Log: slog.New(slog.NewTextHandler(&text, &slog.HandlerOptions{Level: slog.LevelDebug}))}); err != nil {
 		t.Fatal(err)
 	}
 	rlog.Warning("pull failed", map[string]any{"queue": 3})

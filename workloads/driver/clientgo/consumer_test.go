@@ -50,7 +50,7 @@ func TestReceived(t *testing.T) {
 
 func TestUnsupportedSettings(t *testing.T) {
 	t.Parallel()
-	d, err := New(Options{NameServers: []string{"127.0.0.1:1"}})
+	d, err := New(driver.Options{Addresses: []string{"127.0.0.1:1"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -227,7 +227,7 @@ func TestOwnsQueues(t *testing.T) {
 func TestBroadcastOffsets(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv("rocketmq.client.localOffsetStoreDir", "")
-	d, err := New(Options{NameServers: []string{"127.0.0.1:1"}})
+	d, err := New(driver.Options{Addresses: []string{"127.0.0.1:1"}})
 	if err != nil {
 		t.Fatal(err)
 	}

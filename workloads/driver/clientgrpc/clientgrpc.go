@@ -35,7 +35,7 @@ const Name = "client-grpc"
 // Spec describes the driver.
 var Spec = driver.Spec{
 	Name: Name, Systems: []string{"rocketmq"}, Protocol: "gRPC", Describe: rocketmq.WithoutOptions(Name, Capabilities),
-	New: func(o driver.Options) (driver.Driver, error) { return New(grpcapi.OptionsOf(o)) },
+	New: func(o driver.Options) (driver.Driver, error) { return New(o) },
 }
 
 // Capabilities declares what the client lacks, beyond what the protocol does.
@@ -75,7 +75,7 @@ type Driver struct{ *grpcapi.Proxies }
 var _ driver.Driver = (*Driver)(nil)
 
 // New returns a driver. The client has one setting for TLS in a process: that of the last New counts.
-func New(o grpcapi.Options) (*Driver, error) {
+func New(o driver.Options) (*Driver, error) {
 	proxies, err := grpcapi.New(o)
 	if err != nil {
 		return nil, err
@@ -87,9 +87,9 @@ func New(o grpcapi.Options) (*Driver, error) {
 
 // config returns the settings of a client. group is empty for a producer.
 func (d *Driver) config(group string) *client.Config {
-	c := &client.Config{Endpoint: strings.Join(d.Endpoints, ";"), NameSpace: d.Namespace, ConsumerGroup: d.Resource(group).Name}
-	if d.AccessKey != "" {
-		c.Credentials = &credentials.SessionCredentials{AccessKey: d.AccessKey, AccessSecret: d.SecretKey}
+	c := &client.Config{Endpoint: strings.Join(d.Addresses, ";"), NameSpace: d.Namespace, ConsumerGroup: d.Resource(group).Name}
+	if d.User != "" {
+		c.Credentials = &credentials.SessionCredentials{AccessKey: d.User, AccessSecret: d.Password}
 	}
 	return c
 }

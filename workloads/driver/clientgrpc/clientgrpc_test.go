@@ -20,7 +20,6 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/grpcapi"
 )
 
 // TestMain requires that closed clients leave nothing but the goroutines that sleep until their first task.
@@ -64,8 +63,8 @@ func newRig(t *testing.T, messageType string, settings map[string]string) rig {
 	if err := cluster.CreateTopic(t.Context(), topic, 2, "message.type="+messageType); err != nil {
 		t.Fatal(err)
 	}
-	d, err := New(grpcapi.Options{
-		Endpoints: []string{cluster.Proxy()}, Namespace: "space", AccessKey: "root", SecretKey: "secret",
+	d, err := New(driver.Options{
+		Addresses: []string{cluster.Proxy()}, Namespace: "space", User: "root", Password: "secret",
 		TLS: &tls.Config{InsecureSkipVerify: true},
 	})
 	if err != nil {
@@ -213,7 +212,7 @@ func TestStartErrors(t *testing.T) {
 	for want, start := range map[string]func() error{
 		"UNAUTHORIZED": func() error {
 			o := r.d.Options
-			o.SecretKey = "guessed"
+			o.Password = "guessed"
 			d, err := New(o)
 			if err == nil {
 				_, err = d.NewProducer(t.Context(), driver.ProducerConfig{Topic: topic, Timeout: time.Minute})

@@ -13,7 +13,6 @@ import (
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/grpcapi"
 )
 
 // startCluster starts a cluster with a proxy, a topic for each type of message, and the groups "plain" and
@@ -39,7 +38,7 @@ func startCluster(t *testing.T) (*refbroker.Cluster, *Driver) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return c, newDriver(t, grpcapi.Options{Endpoints: []string{c.Proxy()}})
+	return c, newDriver(t, driver.Options{Addresses: []string{c.Proxy()}})
 }
 
 // consume starts a member whose handler fails for bodies that begin with "bad". It returns a function that waits

@@ -189,7 +189,7 @@ func TestConnTimeouts(t *testing.T) {
 }
 
 func TestSendDoesNotAllocate(t *testing.T) {
-	proxies, _ := grpcapi.New(grpcapi.Options{Endpoints: []string{"unused"}})
+	proxies, _ := grpcapi.New(driver.Options{Addresses: []string{"unused"}})
 	acked := 0
 	p := &producer{client: client{Client: proxies.Producer("t")}, cfg: driver.ProducerConfig{Done: func(_ *driver.Message, r driver.Result) {
 		if r.Outcome == driver.Acked {

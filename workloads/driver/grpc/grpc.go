@@ -27,7 +27,7 @@ const Name = "grpc"
 // Spec describes the driver.
 var Spec = driver.Spec{
 	Name: Name, Systems: []string{"rocketmq"}, Protocol: "gRPC", Describe: rocketmq.WithoutOptions(Name, Capabilities),
-	New: func(o driver.Options) (driver.Driver, error) { return New(grpcapi.OptionsOf(o)) },
+	New: func(o driver.Options) (driver.Driver, error) { return New(o) },
 }
 
 // Capabilities declares that the driver supports all that the protocol does.
@@ -43,7 +43,7 @@ const (
 type Driver struct{ *grpcapi.Proxies }
 
 // New returns a driver. Nothing is connected yet.
-func New(o grpcapi.Options) (*Driver, error) {
+func New(o driver.Options) (*Driver, error) {
 	p, err := grpcapi.New(o)
 	return &Driver{Proxies: p}, err
 }

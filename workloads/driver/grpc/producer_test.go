@@ -24,7 +24,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/grpcapi"
 )
 
 var statusOK = &v2.Status{Code: v2.Code_OK}
@@ -83,7 +82,7 @@ func (f *fakeProxy) SendMessage(_ context.Context, r *v2.SendMessageRequest) (*v
 	return &v2.SendMessageResponse{Status: s, Entries: []*v2.SendResultEntry{{Status: s, TransactionId: "tx"}}}, err
 }
 
-func newDriver(t *testing.T, o grpcapi.Options) *Driver {
+func newDriver(t *testing.T, o driver.Options) *Driver {
 	d, err := New(o)
 	if err != nil {
 		t.Fatal(err)
@@ -117,7 +116,7 @@ func TestEncoding(t *testing.T) {
 	t.Parallel()
 	requests := make(chan *v2.SendMessageRequest, 1)
 	f := startFake(t, func(r *v2.SendMessageRequest) (*v2.Status, error) { requests <- r; return statusOK, nil })
-	d := newDriver(t, grpcapi.Options{Endpoints: []string{f.addr}, Namespace: "ns"})
+	d := newDriver(t, driver.Options{Addresses: []string{f.addr}, Namespace: "ns"})
 	if err := d.CheckSend(t.Context(), "", "ns%bare", nil); err != nil {
 		t.Fatal(err)
 	}
@@ -186,7 +185,7 @@ func TestOutcomes(t *testing.T) {
 		c := cases[r.Messages[0].Body[0]]
 		return &v2.Status{Code: c.code, Message: c.remark}, c.err
 	})
-	d := newDriver(t, grpcapi.Options{Endpoints: []string{f.addr}})
+	d := newDriver(t, driver.Options{Addresses: []string{f.addr}})
 	send := newSender(t, d, "t")
 	for i, c := range cases {
 		r := send(driver.Message{Queue: -1, Body: []byte{byte(i)}})
@@ -203,7 +202,7 @@ func TestOutcomes(t *testing.T) {
 func TestUnresolvedTransactionIsUnknown(t *testing.T) {
 	t.Parallel()
 	f := startFake(t, nil) // it does not implement EndTransaction
-	send := newSender(t, newDriver(t, grpcapi.Options{Endpoints: []string{f.addr}}), "t")
+	send := newSender(t, newDriver(t, driver.Options{Addresses: []string{f.addr}}), "t")
 	if r := send(driver.Message{Queue: -1, Transaction: driver.TxCommit}); !r.Outcome.Unknown() || r.Code != int32(v2.Code_NOT_IMPLEMENTED) {
 		t.Errorf("%+v", r)
 	}
@@ -220,7 +219,7 @@ func TestLargeMessagesOverTLS(t *testing.T) {
 		}
 		return statusOK, nil
 	}, grpc.Creds(credentials.NewServerTLSFromCert(&web.TLS.Certificates[0])), grpc.MaxConcurrentStreams(6))
-	d := newDriver(t, grpcapi.Options{Endpoints: []string{f.addr}, TLS: &tls.Config{InsecureSkipVerify: true}})
+	d := newDriver(t, driver.Options{Addresses: []string{f.addr}, TLS: &tls.Config{InsecureSkipVerify: true}})
 	send := newSender(t, d, "t")
 	var all sync.WaitGroup
 	for range 30 {
@@ -240,7 +239,7 @@ func TestLargeMessagesOverTLS(t *testing.T) {
 func TestSeveralEndpoints(t *testing.T) {
 	t.Parallel()
 	a, b := startFake(t, nil), startFake(t, nil)
-	d := newDriver(t, grpcapi.Options{Endpoints: []string{a.addr, b.addr}})
+	d := newDriver(t, driver.Options{Addresses: []string{a.addr, b.addr}})
 	first, second := newSender(t, d, "t"), newSender(t, d, "t")
 	first(driver.Message{Queue: -1})
 	if second(driver.Message{Queue: -1}); a.calls.Load() != 1 || b.calls.Load() != 1 {
@@ -253,7 +252,7 @@ func TestSeveralEndpoints(t *testing.T) {
 	}
 
 	b.advertise.Store(&v2.Endpoints{Addresses: []*v2.Address{{Host: "127.0.0.1", Port: 1}}})
-	d = newDriver(t, grpcapi.Options{Endpoints: []string{b.addr}})
+	d = newDriver(t, driver.Options{Addresses: []string{b.addr}})
 	if err := d.CheckSend(t.Context(), "", "t", nil); err == nil || !strings.Contains(err.Error(), "advertises the proxy 127.0.0.1:1,") {
 		t.Errorf("an unreachable proxy in the route: %v", err)
 	}
@@ -264,7 +263,7 @@ func TestCloseEndsSendsInFlight(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	f := startFake(t, func(*v2.SendMessageRequest) (*v2.Status, error) { cancel(); <-t.Context().Done(); return nil, nil })
 	var got []driver.Outcome
-	p, err := newDriver(t, grpcapi.Options{Endpoints: []string{f.addr}}).NewProducer(t.Context(), driver.ProducerConfig{
+	p, err := newDriver(t, driver.Options{Addresses: []string{f.addr}}).NewProducer(t.Context(), driver.ProducerConfig{
 		Topic: "t", Timeout: time.Hour, Done: func(_ *driver.Message, r driver.Result) { got = append(got, r.Outcome) },
 	})
 	if err != nil {

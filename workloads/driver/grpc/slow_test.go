@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/grpcapi"
 )
 
 func TestFilterRetryAndDeadLetter(t *testing.T) {
@@ -20,6 +19,6 @@ func TestFilterRetryAndDeadLetter(t *testing.T) {
 		t.Errorf("deliveries: %q", got)
 	}
 	waitFor(t, "the dead letter queue", func() bool { // the broker creates it for the first dead letter
-		return newDriver(t, grpcapi.Options{Endpoints: []string{c.Proxy()}}).CheckSend(t.Context(), "", "%DLQ%plain", nil) == nil
+		return newDriver(t, driver.Options{Addresses: []string{c.Proxy()}}).CheckSend(t.Context(), "", "%DLQ%plain", nil) == nil
 	})
 }

@@ -32,7 +32,7 @@ type Client struct {
 	p         *Proxies
 	id        string
 	number    int
-	endpoint  atomic.Int64 // counts through p.Endpoints, so that clients spread over them
+	endpoint  atomic.Int64 // counts through p.Addresses, so that clients spread over them
 	kind      v2.ClientType
 	filter    *v2.FilterExpression
 	invisible *durationpb.Duration // nil: the proxy renews the invisible time
@@ -72,13 +72,13 @@ func (c *Client) Metadata() []string {
 		"x-mq-client-id", c.id, "x-mq-language", "GO", "x-mq-client-version", "5.1.4", "x-mq-protocol", "v2",
 		"x-mq-namespace", c.p.Namespace, "x-mq-date-time", now,
 	}
-	if c.p.AccessKey == "" {
+	if c.p.User == "" {
 		return pairs
 	}
-	mac := hmac.New(sha1.New, []byte(c.p.SecretKey))
+	mac := hmac.New(sha1.New, []byte(c.p.Password))
 	mac.Write([]byte(now))
 	return append(pairs, "authorization", fmt.Sprintf(
-		"MQv2-HMAC-SHA1 Credential=%s//Rocketmq, SignedHeaders=x-mq-date-time, Signature=%X", c.p.AccessKey, mac.Sum(nil)))
+		"MQv2-HMAC-SHA1 Credential=%s//Rocketmq, SignedHeaders=x-mq-date-time, Signature=%X", c.p.User, mac.Sum(nil)))
 }
 
 // Context returns the context of a request, with its metadata and RequestTimeout.
@@ -89,8 +89,8 @@ func (c *Client) Context(ctx context.Context) (context.Context, context.CancelFu
 // Route returns the queues of a topic that the client can use, at least one. If an endpoint does not respond, it goes
 // on to the next one, and stays there.
 func (c *Client) Route(ctx context.Context, topic *v2.Resource) (queues []*v2.MessageQueue, err error) {
-	for range c.p.Endpoints {
-		addr := c.p.Endpoints[int(c.endpoint.Load())%len(c.p.Endpoints)]
+	for range c.p.Addresses {
+		addr := c.p.Addresses[int(c.endpoint.Load())%len(c.p.Addresses)]
 		if queues, err = c.routeFrom(ctx, addr, topic); err == nil || CodeOf(err) != 0 {
 			break
 		}
@@ -175,7 +175,7 @@ func (c *Client) Open(ctx context.Context, addr string, handle func(*Session, *v
 	}
 	if err = Err(command, err); err != nil {
 		s.Close()
-		if CodeOf(err) == 0 && !slices.Contains(c.p.Endpoints, addr) {
+		if CodeOf(err) == 0 && !slices.Contains(c.p.Addresses, addr) {
 			err = i18n.Errorf("the route advertises the proxy %s, which cannot be reached: %w; make it reachable, or set "+
 				"useEndpointPortFromRequest=true in a proxy in cluster mode, or brokerIP1 in local mode", addr, cmp.Or(ctx.Err(), err))
 		}

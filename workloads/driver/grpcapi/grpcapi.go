@@ -4,7 +4,6 @@
 package grpcapi
 
 import (
-	"crypto/tls"
 	"errors"
 	"strconv"
 	"strings"
@@ -22,19 +21,6 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
-
-// Options say how to reach the proxies of a cluster. Endpoints is required.
-type Options struct {
-	Endpoints            []string // host:port
-	Namespace            string
-	AccessKey, SecretKey string      // without them, requests are not signed
-	TLS                  *tls.Config // nil: plain
-}
-
-// OptionsOf returns the parts of o that the gRPC drivers use.
-func OptionsOf(o driver.Options) Options {
-	return Options{Endpoints: o.Addresses, Namespace: o.Namespace, AccessKey: o.User, SecretKey: o.Password, TLS: o.TLS}
-}
 
 // Capabilities declares what a driver can do over gRPC.
 func Capabilities(name string) driver.Capabilities {
@@ -67,7 +53,7 @@ const (
 // Proxies holds the connections to the proxies of a cluster. A driver embeds it for driver.Protocol, driver.Popper,
 // driver.Preflight and driver.ErrorReporter.
 type Proxies struct {
-	Options
+	driver.Options // Addresses are those of the proxies; without a User, requests are not signed
 	Protocol
 
 	clients   atomic.Int64
@@ -84,8 +70,8 @@ type connKey struct {
 }
 
 // New returns the Proxies of a cluster, which the caller must close. Nothing is connected yet.
-func New(o Options) (*Proxies, error) {
-	if len(o.Endpoints) == 0 {
+func New(o driver.Options) (*Proxies, error) {
+	if len(o.Addresses) == 0 {
 		return nil, i18n.Errorf("no endpoint of a proxy is given: use --endpoint HOST:PORT")
 	}
 	return &Proxies{Options: o, conns: map[connKey]*grpc.ClientConn{}}, nil
