@@ -183,6 +183,9 @@ type Result struct {
 	Offset  int64 // queue offset; -1 unknown
 }
 
+// DefaultTimeout applies if ProducerConfig.Timeout is 0.
+const DefaultTimeout = 3 * time.Second
+
 // ProducerConfig configures one producer instance.
 type ProducerConfig struct {
 	Group       string

@@ -10,6 +10,7 @@ import (
 
 	client "github.com/Azure/go-amqp"
 
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/peer"
 )
@@ -107,7 +108,7 @@ func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.
 			return link.AcceptMessage(settle, m)
 		case errors.Is(err, driver.ErrDeclined):
 			return nil
-		case r.Attempt >= cmp.Or(c.cfg.MaxReconsume, peer.DefaultMaxReconsume):
+		case r.Attempt >= cmp.Or(c.cfg.MaxReconsume, workloads.DefaultMaxReconsume):
 			return link.RejectMessage(settle, m, nil)
 		case c.cfg.Mode != driver.Orderly:
 			return link.ModifyMessage(settle, m, &client.ModifyMessageOptions{DeliveryFailed: true})

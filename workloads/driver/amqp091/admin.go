@@ -100,7 +100,7 @@ func (s *session) exists(name string, exchange bool) (bool, error) {
 func (c *client) queueArguments(maxRetries int) amqp.Table {
 	args := amqp.Table{amqp.QueueTypeArg: c.queueType}
 	if c.queueType == amqp.QueueTypeQuorum {
-		args["x-delivery-limit"] = cmp.Or(maxRetries, peer.DefaultMaxReconsume)
+		args["x-delivery-limit"] = cmp.Or(maxRetries, workloads.DefaultMaxReconsume)
 	}
 	return args
 }

@@ -27,7 +27,6 @@ const (
 
 	pullBatch    = 32
 	consumeBatch = 1
-	maxReconsume = 16
 
 	ownershipPollInterval = 20 * time.Millisecond
 	firstPullDelay        = 200 * time.Millisecond // from the assignment of queues to their first pulls
@@ -143,7 +142,7 @@ func consumeFrom(last bool) client.ConsumeFromWhere {
 // maxReconsumeTimes returns the retry limit to configure. The client's orderly consumer makes one attempt more than
 // that.
 func (c *consumer) maxReconsumeTimes() int32 {
-	n := int32(cmp.Or(max(0, c.cfg.MaxReconsume), maxReconsume))
+	n := int32(cmp.Or(max(0, c.cfg.MaxReconsume), workloads.DefaultMaxReconsume))
 	if c.cfg.Mode == driver.Orderly {
 		n--
 	}
@@ -314,7 +313,7 @@ type replier struct {
 func (d *Driver) newReplier(group, instance string) (*replier, error) {
 	p, err := sending.NewDefaultProducer(
 		sending.WithNsResolver(d.resolver()), sending.WithGroupName(group), sending.WithInstanceName(instance+"-reply"),
-		sending.WithRetry(0), sending.WithSendMsgTimeout(defaultTimeout), sending.WithCompressMsgBodyOverHowmuch(neverCompress),
+		sending.WithRetry(0), sending.WithSendMsgTimeout(driver.DefaultTimeout), sending.WithCompressMsgBodyOverHowmuch(neverCompress),
 		sending.WithCredentials(d.credentials),
 	)
 	if err == nil {

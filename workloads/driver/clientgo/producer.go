@@ -15,10 +15,7 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-const (
-	defaultTimeout    = 3 * time.Second
-	workerExitTimeout = time.Second // after their sends were cancelled
-)
+const workerExitTimeout = time.Second // after their sends were cancelled
 
 // producer sends from a bounded set of workers, each with one message in
 // flight. Workers are started as they are needed.
@@ -44,7 +41,7 @@ type worker struct {
 // NewProducer starts a new client and makes it look up the route.
 func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (driver.Producer, error) {
 	if cfg.Timeout <= 0 {
-		cfg.Timeout = defaultTimeout
+		cfg.Timeout = driver.DefaultTimeout
 	}
 	compressFrom := neverCompress
 	if cfg.Compression != "" {

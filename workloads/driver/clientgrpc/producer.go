@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	client "github.com/apache/rocketmq-clients/golang/v5"
 
@@ -12,8 +11,6 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/grpcapi"
 )
-
-const defaultTimeout = 3 * time.Second
 
 // producer sends each message on a goroutine of its own, as the client's SendAsync does.
 type producer struct {
@@ -34,7 +31,7 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 	if err != nil {
 		return nil, i18n.Errorf("%s: %w", Name, err)
 	}
-	c.SetRequestTimeout(cmp.Or(cfg.Timeout, defaultTimeout))
+	c.SetRequestTimeout(cmp.Or(cfg.Timeout, driver.DefaultTimeout))
 	p := &producer{session: d.newSession(), cfg: cfg, client: c}
 	if err := p.start(ctx, c); err != nil {
 		return nil, i18n.Errorf("%s: %w", Name, err)

@@ -18,7 +18,6 @@ import (
 )
 
 const (
-	defaultTimeout = 3 * time.Second
 	minTimeout     = 100 * time.Millisecond // of the client
 	maxBatchBytes  = 1_000_000              // within the brokers' default limit
 	recordOverhead = 64 << 10               // room for the key and the headers
@@ -63,7 +62,7 @@ func (l *pipeline) recordRefusal(s *send) bool {
 
 // NewProducer connects and looks up the partitions of the topics.
 func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (_ driver.Producer, err error) {
-	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout)
+	cfg.Timeout = cmp.Or(cfg.Timeout, driver.DefaultTimeout)
 	topics := cfg.Topics()
 	p := &producer{cfg: cfg, retries: d.retries > 0, endsLinger: d.endsLinger(&cfg), topics: make([]roundRobin, len(topics))}
 	if p.client, err = d.newClient(append(d.producerOptions(&cfg), kgo.WithHooks(p))...); err != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"sync"
 
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
 
@@ -51,9 +52,6 @@ func (h *Handlers[M]) Stop() {
 	h.running.Wait()
 }
 
-// DefaultMaxReconsume applies if ConsumerConfig.MaxReconsume is 0.
-const DefaultMaxReconsume = 16
-
 // HandleInPlace calls the handler until it succeeds or MaxReconsume is used up, for a message that the server cannot
 // deliver again. It returns false if ctx ends first. After driver.ErrDeclined it waits for that, so that the
 // member commits no later position.
@@ -61,7 +59,7 @@ func HandleInPlace(ctx context.Context, cfg *driver.ConsumerConfig, r *driver.Re
 	for ; ctx.Err() == nil; r.Attempt++ {
 		if err := cfg.Handle(r); errors.Is(err, driver.ErrDeclined) {
 			<-ctx.Done()
-		} else if err == nil || r.Attempt >= cmp.Or(cfg.MaxReconsume, DefaultMaxReconsume) {
+		} else if err == nil || r.Attempt >= cmp.Or(cfg.MaxReconsume, workloads.DefaultMaxReconsume) {
 			return true
 		}
 	}

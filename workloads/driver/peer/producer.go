@@ -11,8 +11,6 @@ import (
 	"rmqbench/workloads/driver"
 )
 
-const defaultTimeout = 3 * time.Second
-
 // Sender is the connection of a Producer.
 type Sender interface {
 	// Write sends m, and returns a function that waits for the response. Both must return soon after ctx ends, and
@@ -65,7 +63,7 @@ type route struct {
 func NewProducer(ctx context.Context, cfg driver.ProducerConfig, addresses []string,
 	dial func(context.Context, string) (Sender, error), report func(error),
 ) (driver.Producer, error) {
-	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout)
+	cfg.Timeout = cmp.Or(cfg.Timeout, driver.DefaultTimeout)
 	p := &Producer{cfg: cfg, queue: make(chan send, max(1, cfg.MaxInFlight))}
 	p.link = Link[Sender]{Addresses: addresses, Report: report}
 	p.link.Dial = func(ctx context.Context, address string) (Sender, error) {

@@ -20,10 +20,8 @@ const (
 	rebalanceInterval = 20 * time.Second
 	rebalanceRetry    = 100 * time.Millisecond // after a failed rebalance
 	commitInterval    = time.Second
-	requestTimeout    = 3 * time.Second // also of one maintenance step
-	maxReconsume      = 16
+	requestTimeout    = 3 * time.Second  // also of one maintenance step
 	assemblyTimeout   = 10 * time.Second // how long a member waits for the others that start with it
-	invisibleTime     = time.Minute
 )
 
 // consumer is one member of a group (Java: DefaultMQPushConsumerImpl). One goroutine, maintain, does
@@ -102,10 +100,10 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 		cfg.PullBatch = defaultPullBatch
 	}
 	if cfg.MaxReconsume <= 0 {
-		cfg.MaxReconsume = maxReconsume
+		cfg.MaxReconsume = workloads.DefaultMaxReconsume
 	}
 	if cfg.Invisible <= 0 {
-		cfg.Invisible = invisibleTime
+		cfg.Invisible = driver.DefaultInvisible
 	}
 	c := &consumer{
 		cfg: cfg, nameServers: d.nameServers, id: clientID(cfg.Instance), strategy: strategyFor(&cfg),

@@ -14,7 +14,6 @@ import (
 )
 
 const (
-	defaultTimeout    = 3 * time.Second
 	heartbeatInterval = 30 * time.Second
 	routeInterval     = 30 * time.Second
 	routeRetry        = 100 * time.Millisecond // between route lookups after failures
@@ -48,7 +47,7 @@ type producer struct {
 // NewProducer connects to every broker of the topic.
 func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (driver.Producer, error) {
 	if cfg.Timeout <= 0 {
-		cfg.Timeout = defaultTimeout
+		cfg.Timeout = driver.DefaultTimeout
 	}
 	topics := cfg.Topics()
 	routes, err := d.nameServers.routes(ctx, topics)
