@@ -94,13 +94,12 @@ var noPop = i18n.Sprintf("client-go has no POP consumer; use the driver wire, or
 // Capabilities declares that the driver supports every feature except POP consumers, LZ4 and Zstandard.
 var Capabilities = driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), CheckLimits: checkLimits,
 	Unsupported: func(f workloads.Feature) i18n.Message {
-		if f == workloads.LZ4AndZstdBodies {
+		switch f {
+		case workloads.LZ4AndZstdBodies:
 			return i18n.Sprintf("the client has only zlib; use that, or the driver wire")
-		}
-		if f == workloads.Priorities {
+		case workloads.Priorities:
 			return i18n.Sprintf("only POP consumers observe them, and client-go has none; use the driver wire")
-		}
-		if f == workloads.PopMode {
+		case workloads.PopMode:
 			return noPop
 		}
 		return i18n.None

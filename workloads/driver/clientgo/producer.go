@@ -106,13 +106,13 @@ func (p *producer) start(m *driver.Message) (closed, started bool) {
 }
 
 func (w *worker) run(m *driver.Message) {
-	for ok := true; ok; {
+	for {
 		w.send(m)
 		select {
 		case m = <-w.p.jobs:
 			w.message.Store(m)
 		case <-w.p.ctx.Done():
-			ok = false
+			return
 		}
 	}
 }
@@ -152,8 +152,6 @@ func (p *producer) Close(ctx context.Context) error {
 
 // awaitIdle returns when no worker has a message in flight.
 func (p *producer) awaitIdle(ctx context.Context, workers []*worker) error {
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
 	for {
 		busy := 0
 		for _, w := range workers {
@@ -164,9 +162,7 @@ func (p *producer) awaitIdle(ctx context.Context, workers []*worker) error {
 		if busy == 0 {
 			return nil
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !driver.Sleep(ctx, time.Millisecond) {
 			return i18n.Errorf("client-go: producer %s: %d sends without a response: %w", p.cfg.Instance, busy, ctx.Err())
 		}
 	}

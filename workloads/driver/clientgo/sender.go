@@ -145,8 +145,6 @@ func (r *requestSender) send(ctx context.Context, m *driver.Message) driver.Resu
 }
 
 func (r *requestSender) await(ctx context.Context, begun time.Time, ended <-chan error) driver.Result {
-	timeout := time.NewTimer(r.timeout)
-	defer timeout.Stop()
 	select {
 	case err := <-ended:
 		if err == nil {
@@ -157,7 +155,7 @@ func (r *requestSender) await(ctx context.Context, begun time.Time, ended <-chan
 			out.Outcome = driver.Timeout // after the timeout the client replaces any other error
 		}
 		return out
-	case <-timeout.C:
+	case <-time.After(r.timeout):
 		return driver.Result{Outcome: driver.NoReply, Offset: -1, Remark: "no reply within the timeout"}
 	case <-ctx.Done():
 		return broken("the producer was closed")
