@@ -80,9 +80,7 @@ func (e *Effect) Undo(ctx context.Context) error {
 func (e *Effect) awaitEnd(exited, stopping <-chan struct{}) error {
 	var after <-chan time.Time // nil, which never fires, if the fault has no duration
 	if e.Fault.For > 0 || e.Fault.Action == faults.Restart || e.Fault.Action == faults.Corrupt {
-		timer := time.NewTimer(e.Fault.For)
-		defer timer.Stop()
-		after = timer.C
+		after = time.After(e.Fault.For)
 	}
 	select {
 	case <-after:

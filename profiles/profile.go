@@ -36,8 +36,14 @@ func (p *Profile) Controllers() int { return p.spec().Controllers() }
 // UsesProxy reports whether the load goes through proxies.
 func (p *Profile) UsesProxy() bool { return p.spec().UsesProxy() }
 
-// ClientOnly reports whether runs use existing topics and groups, and send no admin request.
-func (p *Profile) ClientOnly() bool { return p.spec().ClientOnly() }
+// ClientOnly reports whether runs use existing topics and groups, and send only the requests of producers and
+// consumers. Admin requests need name servers, so that is the default of a target that has only endpoints.
+func (p *Profile) ClientOnly() bool {
+	if p.Provision != nil {
+		return !*p.Provision
+	}
+	return p.UsesProxy() && p.Kind == External && len(p.NameServers) == 0
+}
 
 // SetSharedGroups sets allowSharedGroups: the names of groups with commas between them, true for all, or false.
 func (p *Profile) SetSharedGroups(list string) error {
@@ -60,8 +66,16 @@ func (p *Profile) AllowsSharing(group string) bool {
 	return slices.Contains(p.SharedGroups, group) || slices.Contains(p.SharedGroups, "true")
 }
 
-// SetNamespace changes the namespace of topics and groups.
-func (p *Profile) SetNamespace(name string) error { return p.spec().SetNamespace(name) }
+var namespacePattern = regexp.MustCompile(`^[A-Za-z0-9_|-]{1,64}$`)
+
+// SetNamespace sets Namespace, or returns an error if topic names cannot begin with it.
+func (p *Profile) SetNamespace(name string) error {
+	if !namespacePattern.MatchString(name) {
+		return i18n.Errorf("%q is not a namespace: use up to 64 letters, digits, - and _", name)
+	}
+	p.Namespace = name
+	return nil
+}
 
 // HasJavaProxy reports whether the profile starts a proxy of Apache RocketMQ.
 func (p *Profile) HasJavaProxy() bool {

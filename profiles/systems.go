@@ -112,8 +112,7 @@ func (p *Profile) SetClientOption(key, value string) {
 // Promise returns the durability that p gives if its brokers have these settings in addition to the profile's.
 func (p *Profile) Promise(broker map[string]string) target.Promise {
 	if p.Kind != External {
-		base := target.Base{Spec: p.spec(), Options: target.Options{Overrides: broker}}
-		broker = base.NodeSettings(p.spec().WithRole(RoleBroker)[0])
+		broker = p.spec().BrokerSettings(p.spec().WithRole(RoleBroker)[0], broker)
 	}
 	return p.adapter(Options{}).Promise(broker)
 }

@@ -21,15 +21,6 @@ type Base struct {
 	Managed []string // the prefixes of the keys that the adapter sets itself
 }
 
-// NodeSettings returns the settings of a node: the profile's, overridden by the node's own and by Options.Overrides.
-func (b *Base) NodeSettings(node int) map[string]string {
-	all := map[string]string{}
-	maps.Copy(all, b.Spec.Settings)
-	maps.Copy(all, b.Spec.Nodes[node].Settings)
-	maps.Copy(all, b.Options.Overrides)
-	return all
-}
-
 // CheckKey refuses the managed keys.
 func (b *Base) CheckKey(key string, _ bool) error {
 	if slices.ContainsFunc(b.Managed, func(prefix string) bool { return strings.HasPrefix(key, prefix) }) {

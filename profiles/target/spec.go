@@ -2,6 +2,7 @@ package target
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -86,7 +87,7 @@ type Spec struct {
 
 	ProxySettings map[string]string // of every proxy, with the keys of Java's rmq-proxy.json
 
-	// Provision says whether a run creates its own topics and groups; nil: if it can. See ClientOnly.
+	// Provision says whether a run creates its own topics and groups; nil: if it can. See Profile.ClientOnly.
 	Provision *bool
 	// SharedGroups is the setting allowSharedGroups: the existing groups in which a client-only run may consume the
 	// messages of others, without their namespace. "true" stands for all groups.
@@ -200,26 +201,6 @@ func (s *Spec) UsesProxy() bool {
 	return s.System.HasNameServers() && len(s.Endpoints) > 0 || s.Kind != External && slices.ContainsFunc(s.Nodes, NodeSpec.IsProxy)
 }
 
-// ClientOnly reports whether runs use existing topics and groups, and send only the requests of producers and
-// consumers. Admin requests need name servers, so that is the default of a target that has only endpoints.
-func (s *Spec) ClientOnly() bool {
-	if s.Provision != nil {
-		return !*s.Provision
-	}
-	return s.UsesProxy() && s.Kind == External && len(s.NameServers) == 0
-}
-
-var namespacePattern = regexp.MustCompile(`^[A-Za-z0-9_|-]{1,64}$`)
-
-// SetNamespace sets Namespace, or returns an error if topic names cannot begin with it.
-func (s *Spec) SetNamespace(name string) error {
-	if !namespacePattern.MatchString(name) {
-		return i18n.Errorf("%q is not a namespace: use up to 64 letters, digits, - and _", name)
-	}
-	s.Namespace = name
-	return nil
-}
-
 // Groups returns the number of replicas for each broker name.
 func (s *Spec) Groups() map[string]int {
 	replicas := map[string]int{}
@@ -227,6 +208,15 @@ func (s *Spec) Groups() map[string]int {
 		replicas[s.Nodes[i].Group()]++
 	}
 	return replicas
+}
+
+// BrokerSettings returns the settings of a broker: the profile's, overridden by the node's own and by overrides.
+func (s *Spec) BrokerSettings(node int, overrides map[string]string) map[string]string {
+	all := map[string]string{}
+	maps.Copy(all, s.Settings)
+	maps.Copy(all, s.Nodes[node].Settings)
+	maps.Copy(all, overrides)
+	return all
 }
 
 // Controllers returns the number of controllers.

@@ -95,7 +95,7 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 	for id, at := range all {
 		voters = append(voters, fmt.Sprintf("%d@%s:%d", id, target.Loopback, at.Port+1))
 	}
-	at, settings := all[node], a.NodeSettings(node)
+	at, settings := all[node], a.Spec.BrokerSettings(node, a.Options.Overrides)
 	maps.Copy(settings, map[string]string{
 		"process.roles": "broker,controller", "node.id": strconv.Itoa(node), "log.dirs": filepath.Join(at.Dir, "data"),
 		"listeners":                 fmt.Sprintf("BROKER://%s,CONTROLLER://%s:%d", at.Address(), target.Loopback, at.Port+1),

@@ -124,7 +124,7 @@ func (a *adapter) StartOrder() [][]int {
 func nodeName(port int) string { return fmt.Sprintf("rabbit_%d@localhost", port+distributionOffset) }
 
 func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
-	self, settings, plugins := all[node], a.NodeSettings(node), "[]."
+	self, settings, plugins := all[node], a.Spec.BrokerSettings(node, a.Options.Overrides), "[]."
 	if a.Spec.Client[queueTypeKey] == "stream" { // for rewinds by time
 		settings["message_interceptors.incoming.set_header_timestamp.overwrite"] = "true"
 	}

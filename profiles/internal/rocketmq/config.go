@@ -18,12 +18,10 @@ import (
 // of the profile, and Options.Overrides override both, except that a slave stays a slave.
 func (a *adapter) userSettings(node int) map[string]string {
 	n, all := &a.spec.Nodes[node], map[string]string{}
-	layers := []map[string]string{n.Settings}
 	if n.Role == target.RoleBroker {
-		layers = []map[string]string{a.spec.Settings, n.Settings, a.opt.Overrides}
-	}
-	for _, layer := range layers {
-		maps.Copy(all, layer)
+		all = a.spec.BrokerSettings(node, a.opt.Overrides)
+	} else {
+		maps.Copy(all, n.Settings)
 	}
 	if isSlave(n.Settings) {
 		all["brokerRole"] = "SLAVE"
