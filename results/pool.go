@@ -55,7 +55,7 @@ func Pool(recs []*Record) (*Record, error) {
 	first := recs[0].Run
 	out := &Record{Run: first, pooled: Histograms{}}
 	out.Run.ID = fmt.Sprintf("%d runs of %s on %s", len(recs), first.Workload.Name, first.Profile.Name)
-	out.Run.Phases, out.Run.Nodes, out.Run.Faults, out.Run.Ledger = nil, nil, nil, Ledger{}
+	out.Run.Phases, out.Run.Nodes, out.Run.Faults, out.Run.Thresholds, out.Run.Ledger = nil, nil, nil, nil, Ledger{}
 	out.Run.Replication = nil // percentiles of replication lag cannot be combined
 	out.Run.Outages, out.Run.OutageTotals = nil, map[string]OutageTotals{}
 	out.Run.Diagnosis = Diagnosis{} // the first run's diagnosis does not describe the other runs
@@ -128,7 +128,14 @@ func (r *Record) pool(other *Record) error {
 		r.Run.Nodes[i].PeakAnonBytes = max(r.Run.Nodes[i].PeakAnonBytes, n.PeakAnonBytes)
 	}
 	r.Run.Ledger.add(&other.Run.Ledger)
+	for _, o := range other.Run.Outages {
+		if o.Fault != nil {
+			o.Fault = new(len(r.Run.Faults) + *o.Fault)
+		}
+		r.Run.Outages = append(r.Run.Outages, o)
+	}
 	r.Run.Faults = append(r.Run.Faults, other.Run.Faults...)
+	r.Run.Thresholds = append(r.Run.Thresholds, other.Run.Thresholds...) // a threshold that one run has missed fails the pool
 	for clients, t := range other.Run.OutageTotals {
 		r.Run.OutageTotals[clients] = r.Run.OutageTotals[clients].Plus(t)
 	}

@@ -140,6 +140,29 @@ func TestPoolAddsAllCounts(t *testing.T) {
 	}
 }
 
+// A pool shows what went wrong in any of its runs, and not only in the first.
+func TestPoolKeepsFailuresOfLaterRuns(t *testing.T) {
+	t.Parallel()
+	healthy := Run{ID: "1", Faults: []Fault{{}}, Thresholds: []Threshold{{Passed: true}}, Verdict: Verdict{Status: Valid}}
+	broken := Run{
+		ID: "2", Faults: []Fault{{}}, Thresholds: []Threshold{{Passed: false}}, Verdict: Verdict{Status: Valid},
+		Outages: []Outage{{Broker: "broker-a", Fault: new(0), Unrecovered: true}, {Broker: "broker-b", Missing: new(int64(7))}},
+	}
+	all, err := Pool([]*Record{{Dir: t.TempDir(), Run: healthy}, {Dir: t.TempDir(), Run: broken}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := all.Run.Result(); got != ResultFail {
+		t.Errorf("the result is %s, want %s", got, ResultFail)
+	}
+	if got := all.Run.UnrecoveredBrokers(); !slices.Equal(got, []string{"broker-a"}) {
+		t.Fatalf("the unrecovered brokers are %q, want broker-a", got)
+	}
+	if missing, fault := all.Run.CountMissing(), *all.Run.Outages[0].Fault; missing != 7 || fault != 1 {
+		t.Errorf("%d messages are missing and the outage belongs to fault %d, want 7 and 1", missing, fault)
+	}
+}
+
 // Runs cannot be pooled if one of them lacks its histograms.
 func TestPoolWithoutHistograms(t *testing.T) {
 	t.Parallel()
