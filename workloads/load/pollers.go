@@ -212,18 +212,8 @@ func newLagPoller(reader driver.LagReader, of *layout.Layout) *lagPoller {
 }
 
 func (l *lagPoller) run(ctx context.Context) {
-	if l.reader == nil {
-		return
-	}
-	tick := time.NewTicker(l.layout.ScaleTimeout(lagInterval))
-	defer tick.Stop()
-	for {
-		l.poll(ctx)
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	if l.reader != nil {
+		clock.Repeat(ctx, l.layout.ScaleTimeout(lagInterval), l.poll)
 	}
 }
 

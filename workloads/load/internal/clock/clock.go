@@ -2,6 +2,7 @@
 package clock
 
 import (
+	"context"
 	"time"
 )
 
@@ -45,6 +46,19 @@ func Sleep(d time.Duration, done <-chan struct{}) bool {
 		return true
 	case <-done:
 		return false
+	}
+}
+
+// Repeat calls f at once and then at each interval, until ctx ends.
+func Repeat(ctx context.Context, interval time.Duration, f func(context.Context)) {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for ctx.Err() == nil {
+		f(ctx)
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+		}
 	}
 }
 

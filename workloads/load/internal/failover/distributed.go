@@ -94,14 +94,10 @@ func (w *Monitor) fetch(ending *observations) int {
 }
 
 func (w *Monitor) fetchUntilDone(ctx context.Context) {
-	for samples := 0; ; {
-		select {
+	for pause := fetchInterval; driver.Sleep(ctx, pause); {
 		// Each fetch has samples of every stream, so wait longer after a large fetch.
-		case <-time.After(max(fetchInterval, time.Duration(samples)*time.Second/maxTotalSampleRate)):
-			samples = w.fetch(nil)
-		case <-ctx.Done():
-			return
-		}
+		samples := w.fetch(nil)
+		pause = max(fetchInterval, time.Duration(samples)*time.Second/maxTotalSampleRate)
 	}
 }
 

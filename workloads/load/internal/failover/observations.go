@@ -25,7 +25,7 @@ type observations struct {
 	oneWay     bool          // see Config.OneWay
 	nextFault  time.Duration // when the next fault is due, or never
 
-	controllerPoll, routePoll pollState
+	controllerPoll, routePoll time.Duration // when the last poll that got a response was sent
 	detected, elected         transition
 	leaderChanged             transition
 	published                 transition
@@ -66,10 +66,9 @@ type transition struct {
 	source        string // the log that gave a more precise time, or ""
 }
 
-type pollState struct{ lastSent time.Duration } // of the last poll that got a response
-
-func (p *pollState) transitionAt(now time.Duration, detail string) transition {
-	return transition{seen: true, at: now, notBefore: min(p.lastSent, now), detail: detail}
+// polledTransition returns a step that a response showed at now, and that had not happened at notBefore.
+func polledTransition(notBefore, now time.Duration, detail string) transition {
+	return transition{seen: true, at: now, notBefore: min(notBefore, now), detail: detail}
 }
 
 func newObservations(at time.Time, before time.Duration) *observations {
@@ -91,16 +90,16 @@ func (s *observations) recordNextFault(at time.Time) {
 func (s *observations) recordReplicas(requested, now time.Duration, r *driver.Replicas) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	defer func() { s.controllerPoll.lastSent = requested }()
+	defer func() { s.controllerPoll = requested }()
 	if now < 0 || s.master == "" {
 		return
 	}
 	other := r.Master != "" && r.Master != s.master
 	if !s.detected.seen && s.targetAddr != "" && !r.Alive(s.targetAddr) {
-		s.detected = s.controllerPoll.transitionAt(now, s.targetAddr)
+		s.detected = polledTransition(s.controllerPoll, now, s.targetAddr)
 	}
 	if !s.elected.seen && other {
-		s.elected = s.controllerPoll.transitionAt(now, r.Master)
+		s.elected = polledTransition(s.controllerPoll, now, r.Master)
 	}
 }
 
@@ -108,7 +107,7 @@ func (s *observations) recordLeader(requested, now time.Duration, leader string)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now > 0 && !s.leaderChanged.seen && leader != "" {
-		s.leaderChanged = transition{seen: true, at: now, notBefore: min(requested, now), detail: leader}
+		s.leaderChanged = polledTransition(requested, now, leader)
 	}
 }
 
@@ -116,7 +115,7 @@ func (s *observations) recordLeader(requested, now time.Duration, leader string)
 func (s *observations) recordRoute(requested, now time.Duration, addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	defer func() { s.routePoll.lastSent = requested }()
+	defer func() { s.routePoll = requested }()
 	if now < 0 {
 		return
 	}
@@ -125,7 +124,7 @@ func (s *observations) recordRoute(requested, now time.Duration, addr string) {
 		return
 	}
 	if !s.published.seen && (addr != s.master || s.routeWasEmpty) {
-		s.published = s.routePoll.transitionAt(now, addr)
+		s.published = polledTransition(s.routePoll, now, addr)
 	}
 }
 
@@ -151,11 +150,11 @@ func (s *observations) recordProbe(requested, now time.Duration, addr string, ro
 }
 
 // recordNoMaster records that a probe found no master in the route.
-func (s *observations) recordNoMaster(requested, now time.Duration) {
+func (s *observations) recordNoMaster(now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.newProducers.recordRejected(requested, now)
-	s.newConsumers.recordRejected(requested, now)
+	s.newProducers.recordRejected(now, now)
+	s.newConsumers.recordRejected(now, now)
 }
 
 func (s *observations) recordReadable(now time.Duration, newest int64) {

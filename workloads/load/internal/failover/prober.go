@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/clock"
 )
 
 const (
@@ -44,28 +45,15 @@ func (l *prober) run(ctx context.Context) {
 	if l.target.IsProxy { // a proxy's routes always name the proxy itself
 		l.routedMaster.Store(&l.target.Address)
 	} else {
-		loops.Go(func() { l.repeat(ctx, l.probeRoute) })
+		loops.Go(func() { clock.Repeat(ctx, probeInterval, l.probeRoute) })
 	}
 	if l.target.Controller != "" {
-		loops.Go(func() { l.repeat(ctx, l.probeController) })
+		loops.Go(func() { clock.Repeat(ctx, probeInterval, l.probeController) })
 	}
-	loops.Go(func() { l.repeat(ctx, l.probeSends) })
-	loops.Go(func() { l.repeat(ctx, l.probeReads) })
+	loops.Go(func() { clock.Repeat(ctx, probeInterval, l.probeSends) })
+	loops.Go(func() { clock.Repeat(ctx, probeInterval, l.probeReads) })
 	loops.Wait()
 	l.sends.Wait()
-}
-
-// repeat calls probe every probeInterval until ctx ends.
-func (l *prober) repeat(ctx context.Context, probe func(context.Context)) {
-	tick := time.NewTicker(probeInterval)
-	defer tick.Stop()
-	for ctx.Err() == nil {
-		probe(ctx)
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-		}
-	}
 }
 
 func (l *prober) now() time.Duration { return l.cfg.Now().Sub(l.obs.dueAt) }
@@ -120,8 +108,7 @@ func (l *prober) probeSends(ctx context.Context) {
 		return
 	}
 	if *routed == "" {
-		now := l.now()
-		l.obs.recordNoMaster(now, now)
+		l.obs.recordNoMaster(l.now())
 	}
 	l.mu.Lock()
 	all := slices.Collect(maps.Keys(l.inFlight))
