@@ -55,13 +55,15 @@ func (a *Aggregator) TakeSends() judge.Interval {
 	return taken
 }
 
+var operations = []string{results.OpSend, results.OpReply, results.OpReceive, results.OpDelivery}
+
 // exportLogs returns the histograms of a tally that have samples, by the names of their logs. For a single broker, only
 // the latencies from the intended time are exported. Their logs have the names of the operations.
 func exportLogs(t *recorder.Tally, broker string) results.Histograms {
 	logs := results.Histograms{}
 	for m, h := range t.Hist {
 		name := recorder.LogNames[m]
-		if _, isLatency := recorder.Latencies[name]; h.Count() > 0 && name != "" && (broker == "" || isLatency) {
+		if h.Count() > 0 && name != "" && (broker == "" || slices.Contains(operations, name)) {
 			logs[results.BrokerLog(name, broker)] = h.Export()
 		}
 	}
@@ -72,11 +74,10 @@ func exportLogs(t *recorder.Tally, broker string) results.Histograms {
 func (m *tallies) counts() map[string]results.OpPoint {
 	t := &m.interval
 	return map[string]results.OpPoint{
-		results.OpSend:    {Count: t.Outcomes[driver.Acked], Errors: t.Errors(), Bytes: t.AckedBytes, OneWay: t.Outcomes[driver.OneWay]},
-		results.OpReply:   {Count: t.Hist[recorder.ReplyLatency].Count(), Errors: m.failedRequests},
-		results.OpReceive: {Count: t.Received, Bytes: t.ReceivedBytes},
-		// Early messages have no latency.
-		results.OpDelivery: {Count: t.Hist[recorder.DeliveryError].Count() + t.Negative[recorder.DeliveryError]},
+		results.OpSend:     {Count: t.Outcomes[driver.Acked], Errors: t.Errors(), Bytes: t.AckedBytes, OneWay: t.Outcomes[driver.OneWay]},
+		results.OpReply:    {Count: t.Hist[recorder.ReplyLatency].Count(), Errors: m.failedRequests},
+		results.OpReceive:  {Count: t.Received, Bytes: t.ReceivedBytes},
+		results.OpDelivery: {Count: t.DelayedReceived()},
 	}
 }
 

@@ -165,7 +165,7 @@ func (a *Aggregator) recordSkipped(group, phase int, mayBeDelayed bool) {
 
 // countUndelivered returns how many undelayed (prompt) and delayed messages a group should have received but did not.
 func countUndelivered(t *recorder.Tally, s skipped) (prompt, delayed int64) {
-	delayed = max(0, t.Delayed-t.Hist[recorder.DeliveryError].Count()-t.Negative[recorder.DeliveryError]-s.mayBeDelayed)
+	delayed = max(0, t.Delayed-t.DelayedReceived()-s.mayBeDelayed)
 	return max(0, t.Expected-t.Received-s.all-delayed), delayed
 }
 
@@ -183,12 +183,11 @@ func deliveryOperations(group string, t *recorder.Tally, prompt, delayed int64) 
 			receive.Priorities = append(receive.Priorities, results.Priority{Priority: priority, Latency: h.Latency(0)})
 		}
 	}
-	n, early := t.Hist[recorder.DeliveryError].Count(), t.Negative[recorder.DeliveryError]
-	if t.Delayed+n+early+t.Completed.Delayed == 0 {
+	if t.Delayed+t.DelayedReceived()+t.Completed.Delayed == 0 {
 		return []results.Operation{receive}
 	}
 	return []results.Operation{receive, {
-		Name: results.OpDelivery, Group: group, Planned: t.Delayed, Count: n + early, Errors: map[string]int64{},
+		Name: results.OpDelivery, Group: group, Planned: t.Delayed, Count: t.DelayedReceived(), Errors: map[string]int64{},
 		Completed: t.Completed.Delayed, Latency: t.Hist[recorder.DeliveryError].Latency(delayed),
 	}}
 }

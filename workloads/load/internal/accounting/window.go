@@ -154,23 +154,14 @@ func (a *Aggregator) OpenWindow(threshold int) *judge.Window {
 
 // sumOf returns what was measured of an operation.
 func sumOf(op string, t *recorder.Tally) *judge.Sum {
+	times, c := t.Log(op).Export(), &t.Completed
 	switch op {
 	case results.OpSend:
-		return &judge.Sum{
-			Times: t.Hist[recorder.SendLatency].Export(), Count: t.Outcomes[driver.Acked], Completed: t.Completed.Acked,
-			Failed: t.Errors(), Bytes: t.Completed.Bytes,
-		}
+		return &judge.Sum{Times: times, Count: t.Outcomes[driver.Acked], Completed: c.Acked, Failed: t.Errors(), Bytes: c.Bytes}
 	case results.OpReply:
-		return &judge.Sum{
-			Times: t.Hist[recorder.ReplyLatency].Export(), Count: t.Hist[recorder.ReplyLatency].Count(),
-			Completed: t.Completed.Acked, Failed: t.Errors(),
-		}
+		return &judge.Sum{Times: times, Count: t.Hist[recorder.ReplyLatency].Count(), Completed: c.Acked, Failed: t.Errors()}
 	case results.OpReceive:
-		return &judge.Sum{
-			Times: t.Hist[recorder.ReceiveLatency].Export(), Count: t.Received, Completed: t.Completed.Received,
-			Bytes: t.Completed.ReceivedBytes,
-		}
+		return &judge.Sum{Times: times, Count: t.Received, Completed: c.Received, Bytes: c.ReceivedBytes}
 	}
-	n := t.Hist[recorder.DeliveryError].Count() + t.Negative[recorder.DeliveryError] // early messages count in Negative
-	return &judge.Sum{Times: t.Hist[recorder.DeliveryError].Export(), Count: n, Completed: t.Completed.Delayed}
+	return &judge.Sum{Times: times, Count: t.DelayedReceived(), Completed: c.Delayed}
 }

@@ -37,11 +37,6 @@ var LogNames = [numMeasures]string{
 	results.LogReceive, results.LogDelivery, results.LogEarly, results.LogLateness,
 }
 
-// Latencies has the measure of each operation's latency from the intended time.
-var Latencies = map[string]Measure{
-	results.OpSend: SendLatency, results.OpReply: ReplyLatency, results.OpReceive: ReceiveLatency, results.OpDelivery: DeliveryError,
-}
-
 // Completions counts the operations that succeeded during a phase or window, whichever phase they were due in. All
 // throughput is computed from these counts.
 type Completions struct {
@@ -51,14 +46,6 @@ type Completions struct {
 	Delayed  int64 // first deliveries of delayed messages
 
 	ReceivedBytes int64
-}
-
-func (c *Completions) add(o Completions) {
-	c.Acked += o.Acked
-	c.Bytes += o.Bytes
-	c.Received += o.Received
-	c.Delayed += o.Delayed
-	c.ReceivedBytes += o.ReceivedBytes
 }
 
 // Tally has the measurements of one stream in one phase. All fields except Completed refer to the messages that
@@ -117,14 +104,19 @@ func (t *Tally) Add(from *Tally) {
 	for code, n := range from.codes {
 		t.AddRejections(code, n)
 	}
-	t.Expected += from.Expected
-	t.Delayed += from.Delayed
-	t.Received += from.Received
-	t.Untimed += from.Untimed
-	t.AckedBytes += from.AckedBytes
-	t.Sends += from.Sends
-	t.ReceivedBytes += from.ReceivedBytes
-	t.Completed.add(from.Completed)
+	sums := t.counters()
+	for i, n := range from.counters() {
+		*sums[i] += *n
+	}
+}
+
+// counters lists the single counters of t, for adding and for encoding tallies.
+func (t *Tally) counters() [12]*int64 {
+	c := &t.Completed
+	return [...]*int64{
+		&t.Expected, &t.Delayed, &t.Received, &t.Untimed, &t.AckedBytes, &t.Sends, &t.ReceivedBytes,
+		&c.Acked, &c.Bytes, &c.Received, &c.Delayed, &c.ReceivedBytes,
+	}
 }
 
 // Reset clears the tally and keeps its memory.
@@ -149,6 +141,11 @@ func (t *Tally) Log(name string) *Histogram { return t.Hist[slices.Index(LogName
 // Ended returns how many sends and requests ended, successfully or not.
 func (t *Tally) Ended() int64 {
 	return t.Outcomes[driver.Acked] + t.Outcomes[driver.OneWay] + t.Errors()
+}
+
+// DelayedReceived returns the first deliveries of delayed messages. It includes early messages, which have no latency.
+func (t *Tally) DelayedReceived() int64 {
+	return t.Hist[DeliveryError].Count() + t.Negative[DeliveryError]
 }
 
 // Errors is the number of messages whose sends had an error.

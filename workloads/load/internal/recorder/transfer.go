@@ -67,11 +67,7 @@ func (t *Tally) eachCounter(f func(*int64)) {
 	for i := range t.Outcomes {
 		f(&t.Outcomes[i])
 	}
-	c := &t.Completed
-	for _, n := range []*int64{
-		&t.Expected, &t.Delayed, &t.Received, &t.AckedBytes, &t.Sends, &t.ReceivedBytes,
-		&c.Acked, &c.Bytes, &c.Received, &c.Delayed, &c.ReceivedBytes,
-	} {
+	for _, n := range t.counters() {
 		f(n)
 	}
 }
