@@ -26,13 +26,12 @@ type Monitor struct {
 // process is one monitored node. A dead node keeps its last values, and the CPU time of a restarted node accumulates.
 type process struct {
 	node       profiles.Node
-	pid        int // of the node's last process
-	at         time.Time
-	earlierCPU float64 // CPU seconds of earlier processes, since the start of the run
-	initialCPU float64 // CPU seconds of this process at the start of the run
+	pid        int       // of the node's last process
+	at         time.Time // of the last sample; zero before the first
+	earlierCPU float64   // CPU seconds of earlier processes, since the start of the run
+	initialCPU float64   // CPU seconds of this process at the start of the run
 	last       processStats
 	peakAnon   int64
-	seen       bool
 }
 
 type processStats struct {
@@ -83,13 +82,13 @@ func (p *process) sample(now time.Time) *results.NodePoint {
 	if err != nil {
 		return nil
 	}
-	if !p.seen {
-		p.seen, p.initialCPU, p.last = true, s.cpu, s
+	if p.at.IsZero() {
+		p.initialCPU, p.last, p.at = s.cpu, s, now
 	}
 	point := results.NodePoint{
 		RSSBytes: s.rss, AnonBytes: s.anon, ReadBytes: s.read - p.last.read, WriteBytes: s.write - p.last.write,
 	}
-	if d := now.Sub(p.at).Seconds(); d > 0 && !p.at.IsZero() {
+	if d := now.Sub(p.at).Seconds(); d > 0 {
 		point.CPU = (s.cpu - p.last.cpu) / d
 	}
 	p.last, p.at, p.peakAnon = s, now, max(p.peakAnon, s.anon)
@@ -292,7 +291,6 @@ func share(part, whole float64) float64 {
 // the cycle's two pauses, and so an upper bound for each pause.
 type gcMonitor struct {
 	stats    debug.GCStats // reused, so that sampling does not allocate
-	cycles   int64
 	all      GCPauses
 	measured GCPauses
 	span     time.Duration
@@ -307,18 +305,18 @@ type GCPauses struct {
 
 func (g *gcMonitor) begin() {
 	debug.ReadGCStats(&g.stats)
-	g.cycles, g.at = g.stats.NumGC, time.Now()
+	g.at = time.Now()
 }
 
 func (g *gcMonitor) sample(measured bool) {
+	before := g.stats.NumGC
 	debug.ReadGCStats(&g.stats)
 	now := time.Now()
 	if measured {
 		g.span += now.Sub(g.at)
 	}
 	g.at = now
-	n := g.stats.NumGC - g.cycles
-	g.cycles = g.stats.NumGC
+	n := g.stats.NumGC - before
 	for _, p := range g.stats.Pause[:min(n, int64(len(g.stats.Pause)))] { // newest first; the runtime keeps 256
 		g.all.add(p)
 		if measured {
