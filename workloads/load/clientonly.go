@@ -63,7 +63,7 @@ func (g *consumerGroup) listMembers(ctx context.Context) (others []string, ownLi
 // checkMembers refuses groups that have other members. It must run before any pull, because a pull could disturb these
 // members.
 func (co *coordinator) checkMembers(ctx context.Context) error {
-	if co.admin.groups == nil {
+	if !co.seesGroups() {
 		return nil
 	}
 	return co.eachGroup(func(g *consumerGroup) error {
@@ -125,7 +125,7 @@ func (g *consumerGroup) subscribedTopics() []string {
 // checkBacklogs refuses guarded groups with a backlog, unless an earlier run may have left the backlog. If no group is
 // refused, it then commits the end offsets for new groups that should start at the end; skipToEnd explains why.
 func (co *coordinator) checkBacklogs(ctx context.Context) error {
-	if co.admin.groups == nil {
+	if !co.seesGroups() {
 		return nil
 	}
 	ends := make([]topicOffsets, len(co.groups))
@@ -225,7 +225,7 @@ func (co *coordinator) clientOnlyNotes() []i18n.Message {
 	notes := []i18n.Message{i18n.Coded("clientOnly.notMeasured", "not measured in client-only mode, because it needs "+
 		"admin rights: broker settings, disk usage, replication lag, clock offsets, dead letters and disappeared messages")}
 	notes = append(co.guardNotes(), notes...)
-	if co.admin.groups == nil && len(co.groups) > 0 {
+	if !co.seesGroups() && len(co.groups) > 0 {
 		notes = append(notes, i18n.Coded("clientOnly.groupsUnseen", "not measured, because this driver's protocol does not show it: "+
 			"consumer lag, and whether the groups have other members; so a missing message counts as not consumed, not as lost"))
 	}

@@ -27,7 +27,7 @@ func (co *coordinator) knowsOutstanding() bool {
 // readBacklogs passes the positions of all groups to the ledger.
 func (co *coordinator) readBacklogs(ctx context.Context) error {
 	return co.eachGroup(func(g *consumerGroup) error {
-		positions, err := co.positions(ctx, g.spec)
+		positions, err := co.positions(ctx, g)
 		if err != nil {
 			return i18n.Errorf("finding the backlog of consumer group %s: %w", g.name(), err)
 		}

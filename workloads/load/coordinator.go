@@ -164,7 +164,7 @@ func (co *coordinator) runActions(ctx context.Context) {
 	defer context.AfterFunc(co.clock.Context(), cancel)()
 	var acting sync.WaitGroup
 	for _, g := range co.groups {
-		if co.admin.groups != nil {
+		if co.seesGroups() {
 			acting.Go(func() { g.watchMembers(ctx) })
 		}
 		if g.spec.Churn.Period > 0 {

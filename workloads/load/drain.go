@@ -63,8 +63,8 @@ func (co *coordinator) checkDrain(d *drain) (at time.Duration, ok bool) {
 	l, st := co.collector.ledger.Progress()
 	d.observeDeliveries(l.Received, co.clock.Elapsed())
 	timeout := co.layout.MaxSendTimeout() + generator.CloseTimeout
-	if n := len(co.clock.Phases); n > 0 && co.clock.Phases[n-1].Drain {
-		timeout = co.clock.Phases[n-1].Duration
+	if co.clock.HasDrain() {
+		timeout = co.clock.Phases[len(co.clock.Phases)-1].Duration
 	} else if st.Sends == 0 {
 		return co.clock.Elapsed(), true
 	}
@@ -242,7 +242,7 @@ func (co *coordinator) fetchFinalLag() (consumedAll []bool) {
 		case group.sharing.shared.Load():
 			all = false
 			co.collector.ledger.MarkShared(g)
-		case co.admin.groups != nil && !co.plan.ConsumesOnly():
+		case co.seesGroups() && !co.plan.ConsumesOnly():
 			settled, err := co.settleGroup(group, nil)
 			if err != nil {
 				co.log.Warn("reading what a group has not committed", "group", c.Name, "error", err)

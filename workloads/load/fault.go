@@ -302,7 +302,11 @@ func (co *coordinator) newFaultMonitor() *failover.Monitor {
 			Message: i18n.Coded("live.leader", "%s is the new controller leader", node)})
 	}
 	c.Fetch = func(more bool) ([][]byte, error) {
-		return gather(co.generators, func(g *link) ([]byte, error) { return g.Sample(context.Background(), more) })
+		exports := make([][]byte, len(co.generators))
+		return exports, co.generators.each(func(g *link) (err error) {
+			exports[g.index], err = g.Sample(context.Background(), more)
+			return err
+		})
 	}
 	return failover.NewMonitor(c)
 }

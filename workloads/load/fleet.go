@@ -69,15 +69,6 @@ func (f fleet) each(call func(*link) error) error {
 	return cmp.Or(errs...)
 }
 
-// gather is like each, for a command with a response. The response of a generator that failed is the zero value.
-func gather[Response any](f fleet, call func(*link) (Response, error)) ([]Response, error) {
-	responses := make([]Response, len(f))
-	return responses, f.each(func(g *link) (err error) {
-		responses[g.index], err = call(g)
-		return err
-	})
-}
-
 // blame adds the index and host of a remote generator to the error of a command. err may be nil.
 func (g *link) blame(err error) error {
 	if err == nil || g.Conn == nil {

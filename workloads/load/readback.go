@@ -16,6 +16,7 @@ import (
 	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/load/internal/accounting"
 	"rmqbench/workloads/load/internal/generator"
+	"rmqbench/workloads/load/internal/layout"
 	"rmqbench/workloads/payload"
 )
 
@@ -75,9 +76,7 @@ func (co *coordinator) readBack(ctx context.Context, outages []results.Outage) e
 			f.AddNotes(i18n.Coded("readBack.notOffered",
 				"the topics cannot be read again, so a missing message is noticed only if it never arrives, and then counts as lost"))
 		}
-		for p := range found { // found is empty after an error
-			co.recordMissing(ctx, f, p, &found[p])
-		}
+		co.recordMissing(ctx, f, found) // found is empty after an error
 		if f.MissingCount > 0 {
 			co.events.notes = append(co.events.notes, i18n.Coded("fault.missing",
 				"%d acknowledged messages were missing after %s %s", f.MissingCount, i18n.Term(f.Action), i18n.Term(f.Target)))
@@ -94,9 +93,7 @@ func (co *coordinator) readBack(ctx context.Context, outages []results.Outage) e
 func (co *coordinator) chargeOutage(ctx context.Context, o *results.Outage, found []ledger.SequenceSet) {
 	var f watchedFault
 	co.collector.view(func(a *accounting.Aggregator) { f.acked = a.AckedBy(o) })
-	for p := range found {
-		co.recordMissing(ctx, &f, p, &found[p])
-	}
+	co.recordMissing(ctx, &f, found)
 	if o.Missing = new(f.MissingCount); f.MissingCount > 0 {
 		co.events.notes = append(co.events.notes, i18n.Coded("outage.missing",
 			"%d acknowledged messages were missing after the outage of %s at %s", f.MissingCount, o.BrokerName(), i18n.Micros(o.AtMillis*1000)))
@@ -116,7 +113,7 @@ func (co *coordinator) readOffsetRanges(ctx context.Context, group int) error {
 	if co.plan.HasFault(faults.Corrupt) {
 		return nil
 	}
-	extents, err := co.positions(ctx, &co.plan.Consumers[group])
+	extents, err := co.positions(ctx, co.groups[group])
 	if err == nil && co.collector.ledger.SetOffsetRanges(group, extents) {
 		return errExpired
 	}
@@ -150,7 +147,7 @@ func (co *coordinator) readStored(ctx context.Context) ([]ledger.SequenceSet, er
 		return nil, errNoTopicReader
 	}
 	// Without this check, all messages of an absent broker would appear to be missing.
-	if len(co.route.masters) < len(co.route.last) && len(co.events.faults) == 0 {
+	if co.route.lacksBroker() && len(co.events.faults) == 0 {
 		return nil, i18n.Errorf("a broker has not returned to the route")
 	}
 	total, _ := co.collector.ledger.Progress()
@@ -187,28 +184,23 @@ func (co *coordinator) readStored(ctx context.Context) ([]ledger.SequenceSet, er
 	return found, nil
 }
 
-// recordMissing records the messages of a producer that were acknowledged by the end of the fault and are not in found. It
-// adds these messages to found, so that later faults are not blamed for them as well.
-func (co *coordinator) recordMissing(ctx context.Context, f *watchedFault, producer int, found *ledger.SequenceSet) {
-	if !co.storesDirectly(producer) {
-		return
-	}
-	for from, to := range f.acked[producer].Minus(found) {
-		for seq := from; seq < to; seq++ {
-			f.MissingCount++
-			if len(f.Missing) < results.MaxViolations {
-				f.Missing = append(f.Missing, co.locateMissing(ctx, producer, seq))
+// recordMissing records the messages that were acknowledged by the end of the fault and are not in found, which is indexed
+// by producer. It adds these messages to found, so that later faults are not blamed for them as well.
+func (co *coordinator) recordMissing(ctx context.Context, f *watchedFault, found []ledger.SequenceSet) {
+	for p := range found {
+		if layout.HoldsBack(co.groupOfProducer(p)) {
+			continue
+		}
+		for from, to := range f.acked[p].Minus(&found[p]) {
+			for seq := from; seq < to; seq++ {
+				f.MissingCount++
+				if len(f.Missing) < results.MaxViolations {
+					f.Missing = append(f.Missing, co.locateMissing(ctx, p, seq))
+				}
 			}
 		}
+		found[p].Union(&f.acked[p])
 	}
-	found.Union(&f.acked[producer])
-}
-
-// storesDirectly reports whether the broker stores a producer's messages in their topic at
-// once. Delayed messages and half messages are stored elsewhere first.
-func (co *coordinator) storesDirectly(producer int) bool {
-	p := co.groupOfProducer(producer)
-	return p.Delay.Level == 0 && p.Delay.After.Kind == "" && !p.Transaction.Enabled()
 }
 
 func (co *coordinator) groupOfProducer(producer int) *workloads.Producer {

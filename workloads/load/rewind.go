@@ -18,7 +18,7 @@ func (co *coordinator) rewind(ctx context.Context, at time.Duration, r *workload
 	g := co.groupOf(r.Group)
 	ev := results.Event{What: "rewind", Group: r.Group, Rewind: &results.Rewind{FirstMillis: -1}}
 	co.startEvent(at, ev, func() (i18n.Message, error) {
-		before, err := co.positions(ctx, g.spec)
+		before, err := co.positions(ctx, g)
 		if err != nil {
 			return i18n.Message{}, i18n.CodedErrorf("rewind.queryFailed", "querying the group's offsets: %w", err)
 		}
@@ -66,7 +66,7 @@ func (co *coordinator) resetGroup(ctx context.Context, g *consumerGroup, own *re
 		g.replay = own
 		a.BeginRewind(g.index)
 	})
-	set, err := co.resetOffsets(ctx, g.spec, to, g.size() > 0)
+	set, err := co.resetOffsets(ctx, g, to, g.size() > 0)
 	co.collector.record(func(a *accounting.Aggregator) { a.Ledger.EndRewind(g.index, set, before) })
 	own.Expected, _ = co.collector.ledger.ReplayProgress(g.index)
 	return set, err

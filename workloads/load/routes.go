@@ -26,6 +26,9 @@ type routeState struct {
 	changes int
 }
 
+// lacksBroker reports whether a broker has left the route and has not returned.
+func (r *routeState) lacksBroker() bool { return len(r.masters) < len(r.last) }
+
 // watchRoute records the changes in the route of the first producer's topic, until ctx ends.
 func (co *coordinator) watchRoute(ctx context.Context) {
 	if co.admin.routes == nil || len(co.plan.Producers) == 0 {

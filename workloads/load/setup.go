@@ -302,15 +302,15 @@ func (co *coordinator) skipToEnd(ctx context.Context) error {
 	if co.admin.rewinder == nil {
 		return nil // rely on ConsumerConfig.FromLast
 	}
-	for _, c := range co.plan.Consumers {
+	for _, g := range co.groups {
 		// A proxy starts a new group at the end offset at the time of the group's first pop, which would skip what was
 		// sent before members joined.
-		late := co.layout.AlwaysPops && co.layout.MembersAtStart(&c) == 0 && slices.Contains(co.created.groups, co.layout.Name(c.Name))
-		if !c.FromLast && !late || c.Broadcast {
+		late := co.layout.AlwaysPops && co.layout.MembersAtStart(g.spec) == 0 && slices.Contains(co.created.groups, g.name())
+		if !g.spec.FromLast && !late || g.spec.Broadcast {
 			continue
 		}
-		if _, err := co.resetOffsets(ctx, &c, driver.Place{Offset: -1}, false); err != nil {
-			return i18n.Errorf("setting consumer group %s to the end of its topic: %w", c.Name, err)
+		if _, err := co.resetOffsets(ctx, g, driver.Place{Offset: -1}, false); err != nil {
+			return i18n.Errorf("setting consumer group %s to the end of its topic: %w", g.spec.Name, err)
 		}
 	}
 	return nil
@@ -326,7 +326,7 @@ func (co *coordinator) removeCreated() (leftovers i18n.Message) {
 	topics := slices.Concat(co.created.topics, co.popRetryTopics())
 	left := append(co.removeAll(topics, co.admin.provisioner.DeleteTopic),
 		co.removeAll(co.created.groups, co.admin.provisioner.DeleteGroup)...)
-	if len(co.route.masters) < len(co.route.last) { // the deletions did not reach a broker that has left the route
+	if co.route.lacksBroker() { // the deletions did not reach a broker that has left the route
 		left = slices.Concat(co.created.topics, co.created.groups)
 	}
 	if len(left) == 0 {

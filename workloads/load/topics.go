@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"rmqbench/results/i18n"
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/layout"
 )
@@ -38,18 +37,18 @@ func collectQueues[T any](ctx context.Context, t *layout.TopicSet,
 }
 
 // positions returns the position of a group in each of its queues.
-func (co *coordinator) positions(ctx context.Context, c *workloads.Consumer) (map[driver.Queue]driver.Position, error) {
-	return collectQueues(ctx, co.layout.Topics[c.Topic], func(ctx context.Context, topic string) (map[driver.Queue]driver.Position, error) {
-		return co.admin.positions.Positions(ctx, co.layout.Name(c.Name), topic)
+func (co *coordinator) positions(ctx context.Context, g *consumerGroup) (map[driver.Queue]driver.Position, error) {
+	return collectQueues(ctx, g.topics, func(ctx context.Context, topic string) (map[driver.Queue]driver.Position, error) {
+		return co.admin.positions.Positions(ctx, g.name(), topic)
 	})
 }
 
 // resetOffsets rewinds a group in all of its topics; see driver.Rewinder.
-func (co *coordinator) resetOffsets(ctx context.Context, c *workloads.Consumer, to driver.Place, online bool) (map[driver.Queue]int64, error) {
-	if g := co.groupOf(c.Name); g.isGuarded() {
+func (co *coordinator) resetOffsets(ctx context.Context, g *consumerGroup, to driver.Place, online bool) (map[driver.Queue]int64, error) {
+	if g.isGuarded() {
 		return nil, g.refuse(i18n.Sprintf("the run has not created consumer group %s", g.name()))
 	}
-	return collectQueues(ctx, co.layout.Topics[c.Topic], func(ctx context.Context, topic string) (map[driver.Queue]int64, error) {
-		return co.admin.rewinder.Rewind(ctx, co.layout.Name(c.Name), topic, to, online)
+	return collectQueues(ctx, g.topics, func(ctx context.Context, topic string) (map[driver.Queue]int64, error) {
+		return co.admin.rewinder.Rewind(ctx, g.name(), topic, to, online)
 	})
 }

@@ -38,9 +38,7 @@ type outageEnd struct {
 
 // isSteady reports whether the plan gives a group no reason to go without deliveries while messages are acknowledged.
 func isSteady(l *layout.Layout, c *workloads.Consumer) bool {
-	holdsBack := func(p workloads.Producer) bool {
-		return p.Topic == c.Topic && (p.Delay.Level > 0 || p.Delay.After.Kind != "" || p.Transaction.Enabled())
-	}
+	holdsBack := func(p workloads.Producer) bool { return p.Topic == c.Topic && layout.HoldsBack(&p) }
 	namesGroup := func(e workloads.Event) bool {
 		_, resizes := e.Members[c.Name]
 		return resizes || e.Pause != nil && e.Pause.Group == c.Name || e.Rewind != nil && e.Rewind.Group == c.Name

@@ -81,6 +81,12 @@ func (l *Layout) TransactionCheckDelay(rounds int) time.Duration {
 	return setting("transactionTimeOut", 6_000) + time.Duration(rounds)*setting("transactionCheckInterval", 30_000)
 }
 
+// HoldsBack reports whether the broker holds a producer group's messages back, instead of storing them in their topic at
+// once. Delayed messages and half messages are stored elsewhere first.
+func HoldsBack(p *workloads.Producer) bool {
+	return p.Delay.Level > 0 || p.Delay.After.Kind != "" || p.Transaction.Enabled()
+}
+
 // HasClosedLoop reports whether a phase has a closed loop for a producer group or, with "", for any producer group.
 func HasClosedLoop(p *workloads.Phase, producer string) bool {
 	return slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool {
