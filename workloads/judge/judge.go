@@ -54,8 +54,7 @@ func (c *Case) Threshold(t workloads.Threshold) results.Threshold {
 			cmp.Or(strings.Join(c.Run.BrokerNames(t.Op), ", "), "–")))
 	}
 	if v, text, ok := c.value(t); ok {
-		out.Passed = t.Holds(v)
-		out = out.WithActual(text)
+		out = evaluated(t, v, text)
 	}
 	return c.markUnproven(out, t)
 }
@@ -233,6 +232,11 @@ func (c *Case) coversUnchecked(t workloads.Threshold) bool {
 	})
 }
 
+// evaluated returns the result of a threshold whose metric has the value v. actual describes that value.
+func evaluated(t workloads.Threshold, v float64, actual i18n.Message) results.Threshold {
+	return results.Threshold{Expression: t.Text, Passed: t.Holds(v)}.WithActual(actual)
+}
+
 // NoSamples returns the result of a threshold that failed because nothing was measured.
 func NoSamples(expression string) results.Threshold {
 	return results.Threshold{Expression: expression}.WithActual(i18n.Coded("actual.noSamples", "no samples"))
@@ -280,8 +284,6 @@ type Sum struct {
 	Bytes     int64 // of the bodies of Completed
 	// Offered is Planned if that is known from the schedule, and otherwise 0.
 	Offered int64
-
-	oneWay int64 // sends that are neither successes nor failures
 }
 
 // Value returns a metric by its name in thresholds. A percentile that falls among failed messages is +Inf,
@@ -321,16 +323,15 @@ func (s *Sum) Samples() int64 {
 // add adds an operation of a phase. What counts as failed depends on the metric: failed requests are among the
 // errors of sends, but not in their latencies.
 func (s *Sum) add(o *results.Operation, metric string) {
-	s.Planned += o.Planned
 	s.Offered += o.Planned
 	s.Count += o.Count
 	s.Completed += o.Completed
 	s.Bytes += o.CompletedBytes
 	if metric != "errorRate" {
+		s.Planned += o.Planned
 		s.Failed += o.Latency.Failed
 		return
 	}
 	s.Failed += o.Failures()
-	s.oneWay += o.OneWay
-	s.Planned = s.Count + s.Failed + s.oneWay // without the sends that a dead generator had in flight
+	s.Planned += o.Count + o.Failures() + o.OneWay // without the sends that a dead generator had in flight
 }

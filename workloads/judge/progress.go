@@ -69,7 +69,7 @@ func (j *Judge) SoFar(counts map[string]int64, open func(threshold int) *Window)
 		case HasRunningValue(t):
 			all = append(all, j.windows[i].soFar(open(i)))
 		case counted && t.Op == "" && t.Group == "" && t.Def().Scope == results.OfLedger && !t.Def().Has(results.Volume):
-			all = append(all, results.Threshold{Expression: t.Text, Passed: t.Holds(float64(n))}.WithActual(FormatValue(t, float64(n))))
+			all = append(all, evaluated(t, float64(n), FormatValue(t, float64(n))))
 		default:
 			all = append(all, Unproven(t.Text, i18n.Coded("actual.atEnd", "at the end")))
 		}

@@ -130,5 +130,5 @@ func (s *sendErrors) result(t workloads.Threshold) results.Threshold {
 	if s.excluded > 0 {
 		actual = i18n.Coded("actual.ofSends", "%s in %s of %s sends", actual, i18n.Count(s.checked.all), i18n.Count(s.checked.all+s.excluded))
 	}
-	return results.Threshold{Expression: t.Text, Passed: t.Holds(s.checked.errorRate())}.WithActual(actual)
+	return evaluated(t, s.checked.errorRate(), actual)
 }

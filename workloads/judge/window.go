@@ -68,11 +68,11 @@ func (w *windowResults) failureSoFar(open *Window) i18n.Message {
 // soFar returns the threshold with its worst window so far, or else with the window that is open, which may be nil.
 func (w *windowResults) soFar(open *Window) results.Threshold {
 	if w.hasSamples {
-		return results.Threshold{Expression: w.Text, Passed: w.Holds(w.worst)}.WithActual(w.worstText)
+		return evaluated(w.Threshold, w.worst, w.worstText)
 	}
 	if open != nil {
 		if v, ok := open.Value(w.Metric); ok {
-			out := results.Threshold{Expression: w.Text, Passed: w.Holds(v)}.WithActual(open.Format(w.Threshold, v))
+			out := evaluated(w.Threshold, v, open.Format(w.Threshold, v))
 			out.Open = !out.Passed && w.Metric == "count" && w.Holds(math.Inf(1)) // more messages are still to come
 			return out
 		}
@@ -108,5 +108,5 @@ func (w *windowResults) result() results.Threshold {
 		return Unproven(w.Text, i18n.Coded("actual.sparseWindows", "%s; windows with slower messages, but too few samples: %d",
 			w.worstText, w.unproven))
 	}
-	return results.Threshold{Expression: w.Text, Passed: w.Holds(w.worst)}.WithActual(w.worstText)
+	return evaluated(w.Threshold, w.worst, w.worstText)
 }
