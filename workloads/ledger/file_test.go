@@ -64,7 +64,7 @@ func TestLedgerFile(t *testing.T) {
 	if string(w.b) != string(again.b) || got.savedAt != now || got.run != s.run {
 		t.Errorf("%d bytes became %d, saved %v, run %x", len(w.b), len(again.b), got.savedAt, got.run)
 	}
-	l := got.summarizeAsSaved()
+	l := got.summarize()
 	if l.Sent != 7 || l.Acked != 5 || l.Lost != 1 || l.Foreign != 2 || l.Violations[1] != (results.Violation{Kind: results.KindLost, Group: "g", Sequence: 3, Broker: "b", Queue: 1, Offset: 33}) {
 		t.Errorf("ledger %+v", l)
 	}
@@ -144,7 +144,7 @@ func TestReadVersion5(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if l := s.summarizeAsSaved(); l.Sent != 2210 || l.Received != 3343 {
+	if l := s.summarize(); l.Sent != 2210 || l.Received != 3343 {
 		t.Errorf("%+v", l)
 	}
 }

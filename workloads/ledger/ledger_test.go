@@ -382,7 +382,7 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	again := s.summarizeAsSaved()
+	again := s.summarize()
 	again.Groups = nil
 	if d := cmp.Diff(want, again); d != "" || !s.savedAt.Equal(time.Unix(1_800_000_000, 0)) {
 		t.Errorf("as of %v (-want +read back):\n%s", s.savedAt, d)

@@ -383,17 +383,16 @@ func (f *summarizer) countConsistency() {
 	for _, offsets := range f.conflicts {
 		conflicts += offsets.Len()
 	}
-	c.OffsetConflicts = ifChecked(conflicts, f.offsetsObserved)
+	c.OffsetConflicts = ifChecked(conflicts, f.s.offsetsObserved)
 	c.OffsetMismatches = ifChecked(f.mismatches, c.OffsetsCompared > 0)
-	c.Disappeared = ifChecked(f.disappeared, f.readBack && f.complete)
+	c.Disappeared = ifChecked(f.disappeared, f.s.readBack && f.complete)
 	for i := range f.out.Groups {
 		c.ConsumerOrder.Add(&f.out.Groups[i].ConsumerOrder)
 	}
 }
 
 // consumerOrder counts the skips and backward steps of a subscriber in one queue.
-func (f *summarizer) consumerOrder(sub int, q *queueState) (c results.ConsumerOrder) {
-	v := f.s.subscribers[sub]
+func (f *summarizer) consumerOrder(v *subscriber, q *queueState) (c results.ConsumerOrder) {
 	c.BackwardSteps = ifChecked(q.backwardSteps, q.fetchOrderKnown)
 	if !v.contiguous || q.retry || q.highest < 0 {
 		return c
@@ -401,7 +400,7 @@ func (f *summarizer) consumerOrder(sub int, q *queueState) (c results.ConsumerOr
 	var skipped SequenceSet
 	skipped.Union(&q.fetchGaps)
 	if f.complete { // otherwise a generator that died may have received the rest
-		union(&skipped, q.holes(f.consumed[sub]))
+		union(&skipped, q.holes(v.consumedAll))
 	}
 	end := q.maxOffset
 	if end == 0 {

@@ -128,7 +128,7 @@ func checkOffsetCases(t *testing.T, cases []offsetCase) {
 		l := newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{c.group}, Queues: ringBudget})
 		c.history(offsetHistory{l: l})
 		live := l.finish(func(int) bool { return !c.unfinished })
-		saved := reloaded(t, l).summarizeAsSaved()
+		saved := reloaded(t, l).summarize()
 		if got, again := consistencyOf(&live), consistencyOf(&saved); got != c.want || again != c.want || !slices.Equal(live.Violations, saved.Violations) {
 			t.Errorf("%s: %q, from the file %q, want %q", c.name, got, again, c.want)
 		}

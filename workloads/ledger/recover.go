@@ -23,7 +23,7 @@ func Recover(rec *results.Record) {
 		rec.AddProblem("ledger.unreadable", "The ledger could not be read: %v.", err)
 		return
 	}
-	rec.Run.Ledger = s.summarize(func(int) bool { return false })
+	rec.Run.Ledger = s.summarizeUnfinished()
 	if rec.Run.Ledger.Groups == nil {
 		rec.Run.Ledger.Groups = []results.GroupLedger{} // an empty list in JSON, not null
 	}

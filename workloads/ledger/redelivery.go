@@ -238,26 +238,20 @@ func (l *Ledger) AwaitsRetrySince(group int, since time.Time) (awaits bool) {
 }
 
 // RecordDeadLetter records that a message is in the group's dead letter queue, so that the message does not count as
-// lost. It reports whether the message belongs to this run.
-func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) bool {
+// lost. It ignores messages that do not belong to this run.
+func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 	id, own := payload.SentBy(l.run, r)
-	if !own {
-		return false
+	if !own || id.Sequence < 0 {
+		return
 	}
-	ours := false
 	for _, sub := range l.byGroup[group] {
 		v := l.subscriptionOf(id.Producer, sub)
-		if v == nil || id.Sequence < 0 {
-			continue
-		}
-		ours = true
-		if v.dead.Add(id.Sequence) && v.pendingRetries.Has(id.Sequence) {
+		if v != nil && v.dead.Add(id.Sequence) && v.pendingRetries.Has(id.Sequence) {
 			v.account.pendingRetries--
 		}
 	}
-	return ours
 }
 
 // cause is why an offset was delivered again.

@@ -135,9 +135,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.fail(7)
 			_, r := s.at(7)
 			for range 2 { // other generators read it as well
-				if !s.l.RecordDeadLetter(0, r) {
-					s.t.Error("a dead letter is not ours")
-				}
+				s.l.RecordDeadLetter(0, r)
 			}
 		}, counts{Received: 100, Retried: 1, Dead: 1}},
 		{"dead without ever having come", func(s *fixture) {
@@ -360,7 +358,7 @@ func TestRepeatedDeliveries(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			again := state.summarizeAsSaved()
+			again := state.summarize()
 			if d := cmp.Diff(got, again); d != "" {
 				t.Errorf("read back (-before +after):\n%s", d)
 			}

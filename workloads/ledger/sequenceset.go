@@ -329,17 +329,13 @@ func (s *SequenceSet) Remove(i int64) bool {
 	switch p := &s.pieces[j]; p.kind {
 	case isFull:
 		s.split(j, page)
+		j, _ = s.find(page)
 	case isHoles:
 		if len(p.few) == pageFew {
 			s.inflate(p)
 		}
 	}
-	p := &s.pieces[j]
-	if p.from < page {
-		j++
-		p = &s.pieces[j]
-	}
-	s.takeFrom(j, p, at)
+	s.takeFrom(j, at)
 	return true
 }
 
@@ -357,7 +353,8 @@ func (s *SequenceSet) split(j int, page int64) {
 	s.pieces = slices.Replace(s.pieces, j, j+1, parts...)
 }
 
-func (s *SequenceSet) takeFrom(j int, p *piece, at uint16) {
+func (s *SequenceSet) takeFrom(j int, at uint16) {
+	p := &s.pieces[j]
 	switch p.kind {
 	case isHoles:
 		p.few, _ = insertFew(p.few, at)

@@ -9,10 +9,10 @@ import (
 // summarize computes the result. A message is missing if it was acknowledged and never received, or if its handler
 // failed and the message was neither retried nor found in the dead letter queue. A missing message is lost if its
 // subscriber had consumed everything, or was more than maxOvertaking offsets past the message in its queue. Otherwise
-// the message counts as not reached. consumed reports whether a subscriber had consumed everything. No message is lost
-// if part of a journal is missing, because that journal's generator may have received any message.
-func (s *state) summarize(consumed func(sub int) bool) results.Ledger {
-	f := newSummarizer(s, consumed)
+// the message counts as not reached. No message is lost if part of a journal is missing, because that journal's
+// generator may have received any message.
+func (s *state) summarize() results.Ledger {
+	f := newSummarizer(s)
 	f.countUnclaimed()
 	for _, a := range s.accounts {
 		f.addAccount(a)
@@ -26,16 +26,18 @@ func (s *state) summarize(consumed func(sub int) bool) results.Ledger {
 	return f.out
 }
 
-// summarizeAsSaved is summarize with each subscriber's consumedAll.
-func (s *state) summarizeAsSaved() results.Ledger {
-	return s.summarize(func(sub int) bool { return s.subscribers[sub].consumedAll })
+// summarizeUnfinished is summarize for a saved copy of a run that has not ended, so no subscriber has consumed everything.
+func (s *state) summarizeUnfinished() results.Ledger {
+	for _, v := range s.subscribers {
+		v.consumedAll = false
+	}
+	return s.summarize()
 }
 
 type summarizer struct {
-	s        *state
-	consumed []bool
-	group    []int // by subscriber: index of out.Groups
-	queueOf  []map[queueKey]*queueState
+	s       *state
+	group   []int // by subscriber: index of out.Groups
+	queueOf []map[queueKey]*queueState
 	// unclaimed counts, by subscriber, the offsets skipped by a rewind whose messages are unknown. Each such offset
 	// explains one missing message without a known offset.
 	unclaimed []int64
@@ -43,10 +45,9 @@ type summarizer struct {
 	out             results.Ledger
 	violationCounts kindCounts
 
-	conflicts                 map[topicQueue]*SequenceSet
-	mismatches, disappeared   int64
-	offsetsObserved, readBack bool
-	complete                  bool // no part of a journal is missing
+	conflicts               map[topicQueue]*SequenceSet
+	mismatches, disappeared int64
+	complete                bool // no part of a journal is missing
 }
 
 type queueKey struct {
@@ -55,18 +56,16 @@ type queueKey struct {
 	retry  bool
 }
 
-func newSummarizer(s *state, consumed func(sub int) bool) *summarizer {
+func newSummarizer(s *state) *summarizer {
 	f := &summarizer{s: s, conflicts: map[topicQueue]*SequenceSet{}}
 	f.complete = !slices.ContainsFunc(s.accounts, func(a *account) bool { return !a.complete })
 	f.out.Foreign, f.out.Corrupt = s.foreign, s.corrupt
 	f.out.Violations = append([]results.Violation{}, s.violations...)
-	f.offsetsObserved, f.readBack = s.offsetsObserved, s.readBack
 	for _, c := range s.conflicts {
 		f.conflicts[c.topicQueue] = new(SequenceSet)
 		f.conflicts[c.topicQueue].Union(&c.Offsets)
 	}
 	for i, v := range s.subscribers {
-		f.consumed = append(f.consumed, consumed(i))
 		f.group = append(f.group, f.groupOf(v))
 		f.queueOf = append(f.queueOf, map[queueKey]*queueState{})
 		for _, q := range v.queues {
@@ -196,7 +195,7 @@ func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedge
 	if p, ok := a.locations.Get(sequence); ok && int(p.Broker) < len(f.s.brokers) {
 		out.Broker, out.Queue, out.Offset = f.s.brokers[p.Broker], int(p.Queue), p.Offset
 		if q := f.queueAt(v.subscriberIndex, p); q != nil {
-			if f.offsetsObserved && q.received.Has(p.Offset) && !v.seen.Has(sequence) {
+			if f.s.offsetsObserved && q.received.Has(p.Offset) && !v.seen.Has(sequence) {
 				f.reportReplaced(sub, out)
 			}
 			if q.skipped.Has(p.Offset) {
@@ -212,7 +211,7 @@ func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedge
 		f.unclaimed[v.subscriberIndex]--
 		return false
 	}
-	if !f.complete && !f.s.interim || !passed && !f.consumed[v.subscriberIndex] {
+	if !f.complete && !f.s.interim || !passed && !sub.consumedAll {
 		g.Left++
 		return true
 	}
@@ -232,11 +231,11 @@ func (f *summarizer) addQueues(sub int, v *subscriber) {
 		g.Redelivered += q.redelivered
 		g.Duplicated += q.duplicated
 		g.NotReplayed += q.notReplayed
-		g.ConsumerOrder.Add(new(f.consumerOrder(sub, q)))
+		g.ConsumerOrder.Add(new(f.consumerOrder(v, q)))
 		for i := range q.rewinds {
 			var missed int64
 			if f.complete {
-				missed = q.countNotReplayed(i, f.consumed[sub], func(offset int64) {
+				missed = q.countNotReplayed(i, v.consumedAll, func(offset int64) {
 					f.addViolation(v.offsetViolation(results.KindNotReplayed, q, offset))
 				})
 			}
@@ -382,7 +381,7 @@ func (l *Ledger) Interim() (results.Ledger, error) {
 		return results.Ledger{}, err
 	}
 	s.interim = true
-	return s.summarize(func(int) bool { return false }), nil
+	return s.summarizeUnfinished(), nil
 }
 
 // Finish returns the final result; see state.summarize for what counts as lost. consumedAll says for each group whether
@@ -407,5 +406,5 @@ func (l *Ledger) finish(consumedAll func(sub int) bool) results.Ledger {
 			v.countGaps()
 		}
 	}
-	return l.summarizeAsSaved()
+	return l.summarize()
 }
