@@ -107,7 +107,7 @@ func OpenArchive(file, into string) (*Record, error) {
 	if err != nil {
 		return nil, i18n.Errorf("open the archive: %w", err)
 	}
-	u := &unpacker{budget: min(maxArchived, archiveAllowance+maxArchivedRatio*info.Size())}
+	u := &unpacker{limit: min(maxArchived, archiveAllowance+maxArchivedRatio*info.Size())}
 	if u.root, err = os.OpenRoot(into); err != nil {
 		return nil, i18n.Errorf("unpack %s: %w", file, err)
 	}
@@ -127,10 +127,11 @@ func OpenArchive(file, into string) (*Record, error) {
 }
 
 type unpacker struct {
-	root   *os.Root
-	budget int64 // bytes that may still be unpacked
-	files  int
-	runs   []string // directories with a run
+	root  *os.Root
+	limit int64 // of bytes
+	bytes int64 // unpacked so far
+	files int
+	runs  []string // directories with a run
 }
 
 func (u *unpacker) unpack(from io.Reader) error {
@@ -143,7 +144,7 @@ func (u *unpacker) unpack(from io.Reader) error {
 	for {
 		h, err := t.Next()
 		if errors.Is(err, io.EOF) { // the checksum comes after the end of the tar stream
-			if _, err := io.Copy(io.Discard, io.LimitReader(z, u.budget)); err != nil {
+			if _, err := io.Copy(io.Discard, io.LimitReader(z, u.limit-u.bytes)); err != nil {
 				return archiveError(err)
 			}
 			return nil
@@ -177,12 +178,12 @@ func (u *unpacker) unpackEntry(t *tar.Reader, h *tar.Header) error {
 		return i18n.Errorf("%w: it holds %q, which is neither a file nor a directory", ErrArchive, h.Name)
 	case strings.Count(name, "/") > maxArchivedDepth:
 		return i18n.Errorf("%w: it holds more than %d levels of directories", ErrArchive, maxArchivedDepth)
-	case h.Size > u.budget || u.files > maxArchivedFiles:
-		return i18n.Errorf("%w: it would take more than %d MiB or %d files", ErrArchive, int64(maxArchived)>>20, maxArchivedFiles)
+	case h.Size > u.limit-u.bytes || u.files > maxArchivedFiles:
+		return i18n.Errorf("%w: it would take more than %d MiB or %d files", ErrArchive, u.limit>>20, maxArchivedFiles)
 	case h.Typeflag == tar.TypeDir:
 		return u.root.MkdirAll(filepath.FromSlash(name), 0o755)
 	}
-	u.budget -= h.Size
+	u.bytes += h.Size
 	if path.Base(name) == RunFile {
 		u.runs = append(u.runs, path.Dir(name))
 	}
