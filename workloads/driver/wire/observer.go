@@ -65,11 +65,12 @@ func (a *Admin) Brokers(ctx context.Context, topic string) ([]string, error) {
 	return brokerNames(slices.Concat(r.writable, r.readable)), nil
 }
 
-// brokerNames returns the names of the brokers of sorted queues.
+// brokerNames returns the names of the brokers of some queues, sorted and without repetitions.
 func brokerNames(queues []routedQueue) (names []string) {
 	for _, q := range queues {
 		names = append(names, q.BrokerName)
 	}
+	slices.Sort(names)
 	return slices.Compact(names)
 }
 
