@@ -92,6 +92,12 @@ func (o *outage) info(p *peer) protocol.ReplicasInfo {
 	return all.ReplicasInfoTable[p.b.Name()]
 }
 
+// isMember reports whether the controller has a replica in the SyncStateSet.
+func (o *outage) isMember(p *peer) bool {
+	id := p.b.identity.ID()
+	return slices.ContainsFunc(o.info(p).InSyncReplicas, func(r protocol.ReplicaIdentity) bool { return r.BrokerID == id })
+}
+
 // loseTail removes the second half of the messages of a stopped replica, as a power cut does if they were not flushed. It removes
 // the checkpoint too, because that may show them to be durable.
 func (o *outage) loseTail(i int) error {
@@ -142,9 +148,7 @@ func (o *outage) restart(i int) *peer {
 	eventually(o.T, "a role, or a reason to wait", func() bool {
 		// A replica outside the SyncStateSet silently waits for a master. That is the case with a new id, and if
 		// a heartbeat that was in flight during crashAll got another replica elected.
-		id := b.identity.ID()
-		isSelf := func(r protocol.ReplicaIdentity) bool { return r.BrokerID == id }
-		return b.replica.HasRole() || len(waits.seen) > 0 || b.store.Stats().DamagedBytes > 0 || id != 0 && !slices.ContainsFunc(o.info(o.peers[i]).InSyncReplicas, isSelf)
+		return b.replica.HasRole() || len(waits.seen) > 0 || b.store.Stats().DamagedBytes > 0 || b.identity.ID() != 0 && !o.isMember(o.peers[i])
 	})
 	return o.peers[i]
 }
@@ -192,7 +196,6 @@ func TestOutageWithDataLoss(t *testing.T) {
 	}{
 		"tail of a slave":           {(*outage).loseTail, []int{1}, []int{0, 2}},
 		"tail of master and slave":  {(*outage).loseTail, []int{0, 2}, []int{1}},
-		"tail after a clean stop":   {func(o *outage, i int) error { return errors.Join(o.zeroTail(i), remove("abort")(o, i)) }, []int{1}, []int{2, 0}},
 		"commitlog":                 {remove("commitlog", "abort"), []int{0}, []int{1, 2}},
 		"commitlog with checkpoint": {remove("commitlog", "checkpoint", "checkpoint.bak", "abort"), []int{2}, []int{1, 0}},
 		"whole store":               {remove(""), []int{1}, []int{0, 2}},
@@ -214,6 +217,26 @@ func TestOutageWithDataLoss(t *testing.T) {
 			o.awaitRecovery()
 		})
 	}
+}
+
+// TestOutageWithDamagedTail: zeros in the durable part of a log are damage, and not a lost tail. The replica keeps the length of its
+// log, so it may be elected while it is alone. It must then get the damaged messages back from the replicas that return.
+func TestOutageWithDamagedTail(t *testing.T) {
+	o := newOutage(t, 3)
+	end := o.peers[0].b.store.MaxPhysical()
+	eventually(t, "the slave knows that its whole log is confirmed", func() bool { return o.peers[1].b.store.ConfirmOffset() == end })
+	o.crashAll()
+	if err := errors.Join(o.zeroTail(1), os.Remove(o.path(1, "abort"))); err != nil {
+		t.Fatal(err)
+	}
+	p := o.restart(1)
+	eventually(t, "the replica is elected, unless it has left the SyncStateSet", func() bool { return p.isMaster() || !o.isMember(p) })
+	if s := p.b.store.Stats(); s.CommitLogMax != end || s.LostMessages > 0 {
+		t.Fatalf("the log ends at %d and has lost %d messages, want %d and none", s.CommitLogMax, s.LostMessages, end)
+	}
+	o.restart(2)
+	o.restart(0)
+	o.awaitRecovery()
 }
 
 // TestLastReplicaStandingLosesData: the only member of the SyncStateSet loses messages that a former

@@ -4,17 +4,24 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store/storetest"
+	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -237,5 +244,42 @@ func TestOffsetsStayInOrder(t *testing.T) {
 		if at, _ := resp.Fields.Get("offset"); at != "0" {
 			t.Fatalf("the group is at %s", at)
 		}
+	}
+}
+
+// TestStartOnFullDiskAfterRepair: a master that cannot dispatch what follows the damage finishes its start, so that it can be
+// stopped, and takes its role when there is room. The start takes 30 s, because the store retries for that long before it gives up.
+func TestStartOnFullDiskAfterRepair(t *testing.T) {
+	t.Parallel()
+	cfg := brokertest.Config(storetest.TempDir(t))
+	withRepairSettings(&cfg)
+	p := startWith(t, cfg)
+	p.Send("T", 0, "damaged", "")
+	p.Send("T", 1, "intact", "")
+	p.kill()
+	if err := errors.Join(removeCheckpoint(cfg.StorePathRootDir), os.RemoveAll(filepath.Join(cfg.StorePathRootDir, "consumequeue"))); err != nil {
+		t.Fatal(err)
+	}
+	flipBit(t, &cfg, bodyOffset)
+	var hasRoom atomic.Bool
+	cfg.FS = vfstest.Inject(vfs.OS, func(op vfstest.Op, path string) error {
+		if op.Modifies() && strings.Contains(path, filepath.Join("consumequeue", "T", "1")) && !hasRoom.Load() {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	b, err := New(cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.roleWait /= 100
+	if err := b.Start(); err != nil {
+		t.Fatal(err)
+	}
+	p = newPeer(t, b)
+	hasRoom.Store(true)
+	eventually(t, "the broker is the master", p.isMaster)
+	if got := p.PullAll("T", 1, 1); string(got[0].Body) != "intact" {
+		t.Errorf("queue 1 has %q", got[0].Body)
 	}
 }
