@@ -174,7 +174,10 @@ func (c *cluster) recreateTopic(n *node) {
 	c.update(func() { masters = filter(c.replicasOf(n), (*node).isLeading) })
 	for _, m := range masters {
 		at := admin.At(c.client, m.Addr)
-		if _, err := at.TopicMapping(context.Background(), workload.Topic); protocol.IsResponseError(err, protocol.RespTopicNotExist) {
+		_, err := at.TopicMapping(context.Background(), workload.Topic)
+		var stillLeads bool // after a power cut, the response can come from the node's next process, which has no role yet
+		c.update(func() { stillLeads = m.isLeading() })
+		if stillLeads && protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			c.requireCause(needsOperator, m, err, isVictim)
 			c.updateTopic(at, workload.Topic)
 		}
