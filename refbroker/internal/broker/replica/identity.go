@@ -165,6 +165,9 @@ func LoadIdentity(fsys vfs.FS, log *slog.Logger, cfg *config.Config) (*Identity,
 	return i, nil
 }
 
+// hasDamagedEnd reports whether the log had damage after its confirm offset when the broker started.
+func (i *Identity) hasDamagedEnd() bool { return i.trustedEnd != store.NoLimit }
+
 // CheckStore rejects a replicated log that has lost its epochs. The store is open, but has not written anything yet.
 func (i *Identity) CheckStore(s *store.Store, cfg *config.Config) error {
 	if i.id.Load() != 0 && !s.StoppedCleanly() {

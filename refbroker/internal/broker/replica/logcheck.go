@@ -14,7 +14,6 @@ import (
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/jsonfile"
-	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/task"
 	"rmqbench/refbroker/protocol"
 )
@@ -34,7 +33,8 @@ import (
 // A log with damage in its unconfirmed end counts only up to its confirm offset. Records that no other replica has may be lost
 // from there, while later records and the saved offsets depend on them: an op message would end a transaction whose commit is
 // gone. Another replica has every acknowledged message, so that replica becomes master, and the damaged replica truncates the end
-// of its log as a slave.
+// of its log as a slave. Until then the damaged replica stays unverified, even outside the SyncStateSet. Otherwise it would report
+// the full length of its log, and a member that has crashed would hand the group over to it.
 
 // acksNeedTwoCopies reports whether each acknowledged message was on at least two members of the SyncStateSet.
 func acksNeedTwoCopies(cfg *config.Config) bool {
@@ -134,13 +134,14 @@ type logCheck struct {
 	*replicasManager
 	mark     flushMark
 	goal     *logPosition // the log of a serving master, when it was first seen
+	epoch    int32        // of that master
 	compared []int64      // once a handover has begun: the replicas whose logs were compared to decide on it
 }
 
 // verifyLog blocks until the replica is verified, or ctx ends. Meanwhile it follows a serving master.
 func (r *replicasManager) verifyLog(ctx context.Context) error {
 	c := &logCheck{replicasManager: r, mark: r.loadFlushMark()}
-	if r.Store.MaxPhysical() < c.mark.End || r.Identity.trustedEnd != store.NoLimit {
+	if r.Store.MaxPhysical() < c.mark.End || r.Identity.hasDamagedEnd() {
 		c.mark = flushMark{}
 	}
 	for last := ""; ; {
@@ -174,8 +175,7 @@ func (r *replicasManager) startHeartbeats() {
 
 // step returns nil if the replica is verified, and otherwise an error that says what the replica is waiting for.
 func (c *logCheck) step(ctx context.Context) error {
-	own := positionOf(c.epochEntries())
-	if c.goal != nil && own.compare(*c.goal) >= 0 {
+	if c.hasCaughtUp() {
 		return nil
 	}
 	info, err := c.replicasInfo(ctx)
@@ -183,7 +183,8 @@ func (c *logCheck) step(ctx context.Context) error {
 		return err
 	}
 	members, self := idsOf(info.InSyncReplicas), c.Identity.ID()
-	if !slices.Contains(members, self) {
+	isMember := slices.Contains(members, self)
+	if !isMember && !c.Identity.hasDamagedEnd() {
 		return nil
 	}
 	master := protocol.MasterInfo{MasterAddress: info.MasterAddress, MasterEpoch: info.MasterEpoch,
@@ -192,7 +193,7 @@ func (c *logCheck) step(ctx context.Context) error {
 		master.MasterBrokerID = *info.MasterBrokerID
 	}
 	if master.MasterBrokerID != 0 && master.MasterBrokerID != self && c.isServingMaster(ctx, master.MasterAddress) {
-		return c.catchUp(ctx, &master, members, own)
+		return c.catchUp(ctx, &master, members)
 	}
 	logs, complete, err := c.otherLogs(ctx, info)
 	if err != nil {
@@ -210,7 +211,7 @@ func (c *logCheck) step(ctx context.Context) error {
 		}
 		return nil
 	}
-	if !slices.Contains(members, best) {
+	if isMember && !slices.Contains(members, best) {
 		c.compared = nil
 		for _, log := range logs {
 			c.compared = append(c.compared, log.id)
@@ -223,15 +224,20 @@ func (c *logCheck) step(ctx context.Context) error {
 	return errors.Join(fmt.Errorf("replica %d has a longer log", best), err)
 }
 
+// hasCaughtUp reports whether the log has everything that a serving master had. A log with a damaged end must also have reached that
+// master's epoch, which it does only after it has truncated the records that the master lacks.
+func (c *logCheck) hasCaughtUp() bool {
+	return c.goal != nil && positionOf(c.epochEntries()).compare(*c.goal) >= 0 && (!c.Identity.hasDamagedEnd() || c.lastEpoch() >= c.epoch)
+}
+
 // catchUp follows a serving master. It returns nil if this log already has what the master had.
-func (c *logCheck) catchUp(ctx context.Context, master *protocol.MasterInfo, members []int64, own logPosition) error {
+func (c *logCheck) catchUp(ctx context.Context, master *protocol.MasterInfo, members []int64) error {
 	if c.goal == nil {
 		log, err := c.fetchEpochs(ctx, master.MasterAddress)
 		if err != nil {
 			return err
 		}
-		goal := positionOf(log)
-		if c.goal = &goal; own.compare(goal) >= 0 {
+		if c.goal, c.epoch = new(positionOf(log)), master.MasterEpoch; c.hasCaughtUp() {
 			return nil
 		}
 	}

@@ -94,7 +94,7 @@ func (r *repairer) promote(ctx context.Context) error {
 func (r *repairer) findReplicas(ctx context.Context) (all []store.Replica, err error) {
 	var addrs []string
 	if r.manager != nil {
-		if addrs, err = r.otherReplicas(ctx); err == nil && r.Identity.Unverified() && r.Identity.trustedEnd != store.NoLimit {
+		if addrs, err = r.otherReplicas(ctx); err == nil && r.Identity.Unverified() && r.Identity.hasDamagedEnd() {
 			err = errors.New("a master may yet have this replica truncate them")
 		}
 	} else {
