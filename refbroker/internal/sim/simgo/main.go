@@ -76,6 +76,10 @@ func run(defects bool, verb string, args []string) error {
 	if err != nil {
 		return err
 	}
+	if verb == "test" {
+		// Packages read GOMAXPROCS when they are initialized, so a scenario replays exactly only in the environment of simrun's workers.
+		args = append([]string{"-exec", "env GOMAXPROCS=1 TZ=UTC"}, args...)
+	}
 	// With -trimpath, the build cache does not depend on the temporary paths.
 	args = append([]string{verb, "-overlay", path, "-tags", "simgo", "-trimpath"}, args...)
 	cmd := exec.Command(filepath.Join(goroot, "bin", "go"), args...)
