@@ -35,6 +35,9 @@ func openEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 	if err != nil || len(all) == 0 {
 		var bakErr error
 		if all, bakErr = readEpochs(fsys, path+".bak"); bakErr != nil {
+			if vfs.FinishFirstWrite(fsys, path) {
+				return openEpochs(fsys, path)
+			}
 			return nil, vfs.Repairablef("read epochs: %w; if the log belongs to this broker, move both files away; "+
 				"its epochs are then no longer compared with the master's", errors.Join(err, bakErr))
 		}
@@ -50,19 +53,17 @@ func openEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 	return e, nil
 }
 
-// write makes all the durable content of the .bak and then of the file. It skips a file that has this content.
-// If all is empty, it removes both, because Java has no file without epochs.
+// write makes all the durable content of the file and its .bak, unless both have this content. If all is empty, it removes both,
+// because Java has no file without epochs.
 func (e *epochCache) write(all []Epoch) error {
 	text := formatEpochs(all)
 	for _, path := range []string{e.path + ".bak", e.path} {
-		var err error
 		if len(all) == 0 {
-			err = vfs.IgnoreNotExist(e.fs.Remove(path))
+			if err := vfs.IgnoreNotExist(e.fs.Remove(path)); err != nil {
+				return err
+			}
 		} else if old, _ := vfs.ReadFile(e.fs, path); !bytes.Equal(old, text) {
-			err = vfs.WriteFile(e.fs, path, text, true)
-		}
-		if err != nil {
-			return err
+			return vfs.WriteWithBackup(e.fs, e.path, text)
 		}
 	}
 	return e.fs.SyncDir(filepath.Dir(e.path))

@@ -2,6 +2,7 @@ package ha
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 	"testing"
 
@@ -31,5 +32,18 @@ func TestEpochFilesHeal(t *testing.T) {
 	}
 	if err := e.set(nil); err != nil || len(disk.Files()) > 0 {
 		t.Errorf("without epochs: %q, %v", disk.Files(), err)
+	}
+}
+
+// TestFirstEpochWithDamagedBackup: the broker was killed before the first epoch's file had its name.
+func TestFirstEpochWithDamagedBackup(t *testing.T) {
+	t.Parallel()
+	disk, want := vfstest.NewDisk(1, 0), []Epoch{{Epoch: 1}}
+	e := &epochCache{fs: disk, path: "/epochs"}
+	if err := errors.Join(e.set(want), disk.Rename(e.path, e.path+".tmp"), vfstest.Replace(disk, e.path+".bak", []byte("1"))); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := openEpochs(disk, e.path); err != nil || !slices.Equal(got.all, want) {
+		t.Errorf("got %+v, %v", got, err)
 	}
 }

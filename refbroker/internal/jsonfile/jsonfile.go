@@ -63,6 +63,8 @@ func LoadBytes(fsys vfs.FS, log *slog.Logger, path string, decode func([]byte) e
 	case isAbsent(bak.err):
 		return vfs.Repairablef("config file cannot be read and there is no %s.bak: %w; "+
 			"repair the file, or remove it to start without its content", filepath.Base(path), file.err)
+	case vfs.FinishFirstWrite(fsys, path):
+		return LoadBytes(fsys, log, path, decode)
 	case isAbsent(file.err):
 		return vfs.Repairablef("config file %s is missing or empty and its .bak cannot be read: %w; "+
 			"repair the .bak, or remove both to start without their content", path, bak.err)
@@ -85,8 +87,8 @@ func heal(fsys vfs.FS, log *slog.Logger, want []byte, versions ...*version) erro
 			log.Info("config file is missing or empty: using its .bak", "file", v.path) // as after a kill of Java during a save
 		}
 		if want != nil && !bytes.Equal(v.stored, want) {
-			if err := writeFiles(fsys, want, v.path); err != nil {
-				log.Warn("config file cannot be rewritten", "err", err)
+			if err := errors.Join(vfs.WriteFile(fsys, v.path, want, true), fsys.SyncDir(filepath.Dir(v.path))); err != nil {
+				log.Warn("config file cannot be rewritten", "file", v.path, "err", err)
 			}
 		}
 	}
@@ -170,18 +172,8 @@ func Save(fsys vfs.FS, path string, v any) error {
 // SaveBytes adds a checksum to the JSON object b, and writes it to the .bak and then to the config file. Both are
 // durable when it returns, and a power loss before that leaves the old or the new content.
 func SaveBytes(fsys vfs.FS, path string, b []byte) error {
-	return writeFiles(fsys, addChecksum(b), path+".bak", path)
-}
-
-// writeFiles durably replaces files of one directory with b.
-func writeFiles(fsys vfs.FS, b []byte, paths ...string) error {
-	for _, path := range paths {
-		if err := vfs.WriteFile(fsys, path, b, true); err != nil {
-			return fmt.Errorf("save %s: %w", path, err)
-		}
-	}
-	if err := fsys.SyncDir(filepath.Dir(paths[0])); err != nil {
-		return fmt.Errorf("save %s: %w", paths[0], err)
+	if err := vfs.WriteWithBackup(fsys, path, addChecksum(b)); err != nil {
+		return fmt.Errorf("save %s: %w", path, err)
 	}
 	return nil
 }

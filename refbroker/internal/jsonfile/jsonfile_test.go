@@ -177,3 +177,31 @@ func TestFileWithoutChecksumWins(t *testing.T) {
 		must(t, disk.Remove("/f"))
 	}
 }
+
+// TestDamageAfterInterruptedFirstSave cuts the power at each step of the first save, and then damages one of the remaining files.
+func TestDamageAfterInterruptedFirstSave(t *testing.T) {
+	t.Parallel()
+	const path, content = "/topics.json", `{"a":1}`
+	for steps, saved := 0, false; !saved; steps++ {
+		for seed := range uint64(20) {
+			for _, victim := range []string{path, path + ".bak", path + ".tmp"} {
+				disk, left := vfstest.NewDisk(seed, 0), steps
+				saved = SaveBytes(vfstest.Inject(disk, func(vfstest.Op, string) error {
+					if left--; left < 0 {
+						return errBroken
+					}
+					return nil
+				}), path, []byte(content)) == nil
+				disk.Crash()
+				if b := disk.Files()[victim]; len(b) > 0 {
+					must(t, vfstest.Replace(disk, victim, b[:len(b)-1]))
+				}
+				got := ""
+				err := LoadBytes(disk, slog.New(slog.DiscardHandler), path, func(b []byte) error { got = string(b); return nil })
+				if err != nil || got != content && (saved || got != "") {
+					t.Fatalf("after %d steps and damage to %s: loaded %q, %v", steps, victim, got, err)
+				}
+			}
+		}
+	}
+}

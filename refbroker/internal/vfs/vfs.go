@@ -186,6 +186,39 @@ func WriteFile(fsys FS, path string, b []byte, sync bool) error {
 	return fsys.Rename(tmp, path)
 }
 
+// WriteWithBackup atomically and durably replaces path+".bak" and then path with b.
+//
+// No crash leaves only one of the two files, because damage to that file could not be told from the loss of both. While path does
+// not exist yet, its temporary file takes its place; see FinishFirstWrite.
+func WriteWithBackup(fsys FS, path string, b []byte) error {
+	tmp, dir := path+".tmp", filepath.Dir(path)
+	_, err := fsys.Stat(path)
+	isFirst := errors.Is(err, fs.ErrNotExist)
+	if err = writeNew(fsys, tmp, b, true); err == nil && isFirst {
+		err = fsys.SyncDir(dir)
+	}
+	if err == nil {
+		err = WriteFile(fsys, path+".bak", b, true)
+	}
+	if err == nil && isFirst {
+		err = fsys.SyncDir(dir)
+	}
+	if err == nil {
+		err = fsys.Rename(tmp, path)
+	}
+	if err != nil {
+		return err
+	}
+	return fsys.SyncDir(dir)
+}
+
+// FinishFirstWrite creates path from the temporary file of an interrupted WriteWithBackup, and reports whether it has done so. Call
+// it only if path+".bak" is damaged, because the temporary file may be older than a backup that another program has written.
+func FinishFirstWrite(fsys FS, path string) bool {
+	_, err := fsys.Stat(path)
+	return errors.Is(err, fs.ErrNotExist) && fsys.Rename(path+".tmp", path) == nil
+}
+
 func writeNew(fsys FS, path string, b []byte, sync bool) error {
 	f, err := fsys.Create(path)
 	if err != nil {

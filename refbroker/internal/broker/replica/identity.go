@@ -148,9 +148,6 @@ func LoadIdentity(fsys vfs.FS, log *slog.Logger, cfg *config.Config) (*Identity,
 	if err != nil {
 		return nil, err
 	}
-	if _, _, err := i.pendingApplication(); err != nil && id == 0 {
-		return nil, err
-	}
 	if i.replicated, err = cfg.HasEpochs(i.fs, cfg.StorePathRootDir); err != nil {
 		return nil, err
 	}

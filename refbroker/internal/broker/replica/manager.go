@@ -253,8 +253,8 @@ func (r *replicasManager) explainUnknownID(err error) error {
 func (r *replicasManager) applyForID(ctx context.Context) error {
 	cfg := r.Config.Get()
 	id, code, err := r.Identity.pendingApplication()
-	if err != nil {
-		return err
+	if err != nil { // nothing was stored under that id, so the broker can take another one
+		r.Log.Warn("an unfinished application for a broker id is damaged: applying again", "err", err)
 	}
 	if id == 0 {
 		if adopted, err := r.adoptFormerID(ctx); adopted || err != nil {
