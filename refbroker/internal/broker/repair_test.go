@@ -306,3 +306,30 @@ func TestPullAfterSendOK(t *testing.T) {
 		})
 	}
 }
+
+// TestTwoDamagedMembers: both members of the SyncStateSet have damage in the unconfirmed ends of their logs. The third replica is
+// intact, but lacks the messages, so it must not be elected.
+func TestTwoDamagedMembers(t *testing.T) {
+	t.Parallel()
+	o := startSafeGroup(t, nil, func(c *Config) { c.CheckSyncStateSetPeriod = 20 })
+	o.peers[0].Send("U", 0, "on all replicas", "")
+	o.crash(2)
+	o.peers[0].awaitInSync(2)
+	stored := o.peers[0].sendNumbered()
+	eventually(t, "the topic on the slave", func() bool { return o.peers[1].b.tables.Topics.Get("T") != nil })
+	o.crash(1, 0)
+	for i := range 2 {
+		if err := removeCheckpoint(o.path(i, "")); err != nil { // it has the confirm offset
+			t.Fatal(err)
+		}
+		flipBit(t, &o.configs[i], stored[len(stored)-10-i].PhysicalOffset+bodyOffset)
+	}
+	for _, i := range []int{2, 1, 0} {
+		o.restart(i)
+	}
+	master := o.awaitMaster()
+	if n := master.b.store.MaxOffset("T", 0); n != repairMessages {
+		t.Fatalf("the master has %d of %d acknowledged messages", n, repairMessages)
+	}
+	master.wantIntact(stored)
+}

@@ -35,6 +35,8 @@ import (
 // gone. Another replica has every acknowledged message, so that replica becomes master, and the damaged replica truncates the end
 // of its log as a slave. Until then the damaged replica stays unverified, even outside the SyncStateSet. Otherwise it would report
 // the full length of its log, and a member that has crashed would hand the group over to it.
+//
+// Each acknowledged message has two copies, so it is safe to discount one log, but not two; see longestLog.
 
 // acksNeedTwoCopies reports whether each acknowledged message was on at least two members of the SyncStateSet.
 func acksNeedTwoCopies(cfg *config.Config) bool {
@@ -44,8 +46,8 @@ func acksNeedTwoCopies(cfg *config.Config) bool {
 // electionEntries is epochEntries with the end of the log that counts in an election.
 func (r *replicasManager) electionEntries() *protocol.EpochEntryCache {
 	log := r.epochEntries()
-	if r.Identity.unverified.Load() {
-		log.MaxOffset = min(log.MaxOffset, r.Identity.trustedEnd)
+	if r.Identity.unverified.Load() && log.MaxOffset > r.Identity.trustedEnd {
+		log.MaxOffset, log.DamagedEnd = r.Identity.trustedEnd, log.MaxOffset
 	}
 	return log
 }
@@ -67,8 +69,11 @@ type logPosition struct {
 	end   int64
 }
 
-func positionOf(log *protocol.EpochEntryCache) logPosition {
-	p := logPosition{end: log.MaxOffset}
+func positionOf(log *protocol.EpochEntryCache) logPosition { return positionAt(log, log.MaxOffset) }
+
+// positionAt returns the position that a log would have if it ended at a physical offset.
+func positionAt(log *protocol.EpochEntryCache, end int64) logPosition {
+	p := logPosition{end: end}
 	for _, e := range log.EpochList {
 		if e.StartOffset < p.end {
 			p.epoch = max(p.epoch, e.Epoch)
@@ -199,12 +204,7 @@ func (c *logCheck) step(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	best, longest := self, positionOf(c.electionEntries())
-	for _, log := range logs { // members come first, and so win a tie
-		if log.compare(longest) > 0 {
-			best, longest = log.id, log.logPosition
-		}
-	}
+	best := longestLog(append([]replicaLog{{self, c.electionEntries()}}, logs...), members) // in a tie, this replica or else a member
 	if best == self {
 		if !complete && master.MasterBrokerID == self && master.MasterEpoch == c.lastEpoch() && c.muted.Load() {
 			return errEpochOpen
@@ -258,10 +258,32 @@ func (c *logCheck) admit(ctx context.Context, master *protocol.MasterInfo, id in
 	return err
 }
 
-// replicaLog is the position of another replica's log.
+// replicaLog is what a replica has reported about its log.
 type replicaLog struct {
 	id int64
-	logPosition
+	*protocol.EpochEntryCache
+}
+
+// longestLog returns the id of the replica that has every acknowledged message. Of equal logs, the first wins.
+//
+// If several logs have a damaged end, they may hold all copies of a message. They then count in full, unless a member with an intact
+// log makes that unnecessary. The winner repairs its log from the others before it becomes master.
+func longestLog(logs []replicaLog, members []int64) int64 {
+	damaged, hasIntactMember := 0, false
+	for _, log := range logs {
+		if log.DamagedEnd > 0 {
+			damaged++
+		} else if slices.Contains(members, log.id) {
+			hasIntactMember = true
+		}
+	}
+	position := func(log replicaLog) logPosition {
+		if log.DamagedEnd > 0 && damaged > 1 && !hasIntactMember {
+			return positionAt(log.EpochEntryCache, log.DamagedEnd-1) // minus 1, so that it loses a tie with an intact log
+		}
+		return positionOf(log.EpochEntryCache)
+	}
+	return slices.MaxFunc(logs, func(a, b replicaLog) int { return position(a).compare(position(b)) }).id
 }
 
 // otherLogs returns the logs of the other replicas that respond, members of the SyncStateSet first. complete reports whether all
@@ -292,7 +314,7 @@ func (c *logCheck) otherLogs(ctx context.Context, info *protocol.ReplicasInfo) (
 	for i, o := range all {
 		switch log := responses[i]; {
 		case log != nil && (log.BrokerID == o.BrokerID || log.BrokerID <= 0): // Java's master reports the id 0
-			logs = append(logs, replicaLog{o.BrokerID, positionOf(log)})
+			logs = append(logs, replicaLog{o.BrokerID, log})
 		case log != nil && log.BrokerID > o.BrokerID && (log.MaxOffset == 0 || !slices.Contains(members, o.BrokerID)):
 			// The replica has lost its whole store, and has come back under a new id.
 		case slices.Contains(required, o.BrokerID):
