@@ -85,7 +85,7 @@ var comparisonFlags = []string{"vary", "aa", "cool-down", "min-effect", "metric"
 func (s *state) registerCompareFlags(cmd *cobra.Command, f *compareFlags) {
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.vary, "vary", nil,
-		"`KEY=VALUE,VALUE…`: a variant for each value of a broker setting or of a --set path; may be repeated")
+		"`KEY=VALUE,VALUE`: a variant for each value of a broker setting or of a --set path; may be repeated")
 	flags.DurationVar(&f.coolDown, "cool-down", defaultCoolDown, "longest wait before a run for the machine to become idle; 0s: do not wait")
 	flags.BoolVar(&f.aa, "aa", false, "compare one target with itself, to measure the noise floor of this machine")
 	flags.StringVar(&f.minEffect, "min-effect", "5%", "smallest `CHANGE` that counts as a difference")
