@@ -92,7 +92,6 @@ func TestCommands(t *testing.T) {
 		{[]string{"run", "smoke.yaml", "--data", "main.go"}, 2, "", "--data main.go is a file"},
 		{[]string{"run", "smoke.yaml", "--on", "docker"}, 2, "", "local or kubernetes"},
 		{[]string{"run", "smoke.yaml", "--repeat", "0"}, 2, "", "--repeat wants"},
-		{[]string{"run", "smoke.yaml", "--cool-down", "0s"}, 2, "", "--cool-down applies only to a comparison"},
 		{[]string{"run", "smoke.yaml", "--resume"}, 2, "", "--repeat N and the --out"},
 		{[]string{"run", "smoke.yaml", "--driver", "x"}, 2, "", "want one of client-go, client-grpc, grpc, wire"},
 		{[]string{"run", "smoke.yaml", "--generators", "0"}, 2, "", "from 1 to 1000"},

@@ -94,12 +94,9 @@ func newRun(s *state) *cobra.Command {
 	return cmd
 }
 
-// runOrCompare makes a comparison if there are several targets, drivers or settings, or with --aa.
+// runOrCompare makes a comparison if there are several targets or drivers, or a flag that only a comparison uses.
 func (s *state) runOrCompare(cmd *cobra.Command, workload string, f *compareFlags) error {
-	if !strings.Contains(f.profile+f.driver, ",") && len(f.vary) == 0 && !f.aa {
-		if i := slices.IndexFunc(comparisonFlags, cmd.Flags().Changed); i >= 0 {
-			return usagef("--%s applies only to a comparison: name two targets with --profile A,B, or omit the flag", comparisonFlags[i])
-		}
+	if !strings.Contains(f.profile+f.driver, ",") && !slices.ContainsFunc(comparisonFlags, cmd.Flags().Changed) {
 		return s.run(workload, &f.runFlags)
 	}
 	opt, err := s.compareOptions(f)
