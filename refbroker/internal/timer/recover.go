@@ -55,7 +55,21 @@ func (t *Timer) recover(fresh bool) error {
 	t.evictedBefore = t.readTime
 	c.LastReadTimeMs = t.readTime
 	t.forgetPassed()
+	t.saveLoweredOffset()
 	return nil
+}
+
+// saveLoweredOffset corrects a checkpoint whose offset is past the end of the timer topic, before new messages get the offsets of the
+// lost ones. Otherwise the recovery after another crash would skip the new messages.
+func (t *Timer) saveLoweredOffset() {
+	c := t.checkpointFile.written
+	if c.MasterTimerQueueOffset <= t.opt.Store.MaxOffset(Topic, 0) {
+		return
+	}
+	c.LastTimerQueueOffset, c.MasterTimerQueueOffset = t.next, t.next
+	if err := t.checkpointFile.write(c, true); err != nil { // a failing disk must not prevent the start, and the next flush tries again
+		t.log.Error("the timer's corrected offset is not saved", "err", err)
+	}
 }
 
 // loadUnits recovers the slots and the position from the timer log, starting at from. It removes the units of
