@@ -26,7 +26,9 @@ var All = []Defect{
 	{
 		Name: "empty-table", Effect: "topics.json is renamed before it is synced", Commit: "214fdbdc",
 		Breaks: kinds("no start", check.Lost), Needs: "power-cut",
-		File: internal + "jsonfile/jsonfile.go", Old: "vfs.WriteFile(fsys, path, b, true)", New: "vfs.WriteFile(fsys, path, b, !ACTIVE)",
+		File: internal + "jsonfile/jsonfile.go", Old: "vfs.WriteWithBackup(fsys, path, addChecksum(b))",
+		New: "func() error { if ACTIVE { return errors.Join(vfs.WriteFile(fsys, path+\".bak\", addChecksum(b), false), " +
+			"vfs.WriteFile(fsys, path, addChecksum(b), false), fsys.SyncDir(filepath.Dir(path))) }; return § }()",
 	},
 	{
 		Name: "checkpoint-ignored", Effect: "recovery trusts unsynced consume queues",
