@@ -359,6 +359,9 @@ func (r *replicasManager) adoptFormerID(ctx context.Context) (adopted bool, _ er
 // keeps the broker from replicating, so its log stays empty. Only that empty log tells otherLogs that the former member is gone,
 // and has not just swapped addresses with another replica. The wait ends when the master removes the member, or with the next
 // election.
+//
+// The former id may have become the only member since adoptFormerID looked, through an election that was under way. checkFormerID then
+// returns the new id to the controllers, so that the broker applies again.
 func (r *replicasManager) checkFormerID(ctx context.Context) error {
 	info, err := r.replicasInfo(ctx)
 	if err != nil {
@@ -366,6 +369,12 @@ func (r *replicasManager) checkFormerID(ctx context.Context) error {
 	}
 	for _, member := range info.InSyncReplicas {
 		if member.BrokerAddress == r.Role.Addr() && member.BrokerID < r.Identity.ID() {
+			if cfg := r.Config.Get(); len(info.InSyncReplicas) == 1 && acksNeedTwoCopies(cfg) {
+				_, err := r.callLeader(ctx, protocol.CodeCleanBrokerData, &protocol.CleanControllerBrokerDataRequestHeader{
+					ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerIDs: fmt.Sprint(r.Identity.ID()), CleanLiving: true,
+				}, nil, nil)
+				return errors.Join(fmt.Errorf("this broker must take its former id %d, the only member of the SyncStateSet", member.BrokerID), err)
+			}
 			return fmt.Errorf("this broker has lost the store of replica %d, which is still in the SyncStateSet; if that has no "+
 				"other member, accept the loss with enableElectUncleanMaster=true on the controllers", member.BrokerID)
 		}

@@ -205,6 +205,10 @@ func (r *replicasManager) register(ctx context.Context) error {
 		BrokerAddress: r.Role.Addr(), InvokeTime: time.Now().UnixMilli(),
 	}, nil, &out)
 	if protocol.IsResponseError(err, protocol.RespControllerBrokerNeedToBeRegistered) {
+		if r.Store.MaxPhysical() == 0 && r.lastEpoch() == 0 { // nothing depends on the id; see checkFormerID
+			r.Identity.id.Store(0)
+			return fmt.Errorf("register: %w; the store is empty, so the broker applies for an id again", err)
+		}
 		return r.explainUnknownID(fmt.Errorf("register: %w", err))
 	}
 	if protocol.IsResponseError(err, protocol.RespControllerBrokerIDInvalid) {
