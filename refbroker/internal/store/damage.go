@@ -17,7 +17,8 @@ import (
 )
 
 // Finding damage. Every record is verified when recovery scans it, when a reader gets it, and when it is sent to or received from
-// a replica. Whoever finds an invalid record reports its position and stalls; only Repair changes the files.
+// a replica. Whoever finds an invalid record reports its position and stalls; only Repair changes the files. Repair overwrites
+// a record while others may be reading it, so a reader may use only what it has decoded after the verification.
 //
 // A message body can be laid out as a record, and an offset may itself be damaged. So a range counts as damaged only if it is
 // reached by following the records from the start of their segment.

@@ -249,7 +249,13 @@ func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) error {
 		}
 		m := &d.message
 		size, err := protocol.DecodeMessage(b, m)
-		if err != nil || (d.next < d.recoveredEnd || m.StoreTimestamp < fresh) && d.log.verify(b, d.next) == 0 {
+		if err == nil && (d.next < d.recoveredEnd || m.StoreTimestamp < fresh) {
+			if d.log.verify(b, d.next) == 0 {
+				break
+			}
+			size, err = protocol.DecodeMessage(b, m) // Repair may have replaced the record since it was decoded
+		}
+		if err != nil {
 			break
 		}
 		m.PhysicalOffset = d.next

@@ -29,10 +29,11 @@ func (q *queue) isLost(u *unit) bool {
 	hidesRecord := false
 	q.log.view(u.phys, q.log.writeOffset.Load(), func(b []byte) {
 		_ = vfs.Guard(func() error { // an unreadable record is lost too
-			var m protocol.Message
-			_, err := protocol.DecodeMessage(b, &m)
-			hidesRecord = err == nil && isQueued(&m) && m.Topic == q.topic && m.QueueID == q.id && m.QueueOffset == u.base &&
-				q.log.verify(b, u.phys) > 0
+			if q.log.verify(b, u.phys) > 0 {
+				var m protocol.Message
+				_, err := protocol.DecodeMessage(b, &m)
+				hidesRecord = err == nil && isQueued(&m) && m.Topic == q.topic && m.QueueID == q.id && m.QueueOffset == u.base
+			}
 			return nil
 		})
 	})
