@@ -314,7 +314,7 @@ func (c *localCluster) startProcess(s *nodeSlot, restart bool) (*nodeProcess, er
 	s.proc.exitExpected.Store(true)
 	if c.relay != nil {
 		s.proc.reachable = make(chan struct{})
-		go c.relayPorts(s, s.proc, s.Port, restart)
+		go c.relayPorts(s, s.proc, s.Port, s.launch.Standby, restart)
 	}
 	return s.proc, nil
 }

@@ -49,7 +49,8 @@ const standbyPollInterval = 50 * time.Millisecond
 
 // relayPorts keeps each port of a process open in the relay for as long as the process listens on
 // it. It closes p.reachable when the ports of clients are first open, and returns when the process exits.
-func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, restart bool) {
+// mainPort and standby are parameters because the slot's next start may change them before relayPorts has returned.
+func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, standby, restart bool) {
 	start, terminating, reported := time.Now(), p.terminating, false
 	for {
 		listening, allListening := chaos.ListeningPorts(p.PID()), true
@@ -77,7 +78,7 @@ func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, res
 		interval := pollInterval(start, time.Second)
 		if allListening && terminating != nil {
 			interval = time.Second // a serving node rarely changes its ports
-		} else if s.launch.Standby {
+		} else if standby {
 			interval = standbyPollInterval
 		}
 		select {
