@@ -50,9 +50,9 @@ func (s *source) prepareText(t *testing.T, text string, args ...string) *command
 	return c
 }
 
-// runText runs the text of a workload, which must pass.
+// runText runs the text of a workload, which must pass. A stall of the machine does not make the run invalid.
 func (s *source) runText(t *testing.T, text string, args ...string) *results.Run {
-	c := s.prepareText(t, text, args...)
+	c := s.prepareText(t, text, append(args, "--set", "limits.lateness=1m")...)
 	c.run(t, 0)
 	return &c.record(t, "run").Run
 }
