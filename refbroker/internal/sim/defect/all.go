@@ -36,9 +36,9 @@ var All = []Defect{
 		File: internal + "store/recover.go", Old: "return f.base <= at", New: "§ || ACTIVE",
 	},
 	{
-		Name: "torn-record", Effect: "recovery verifies no checksum",
-		Breaks: kinds(check.Corrupt), Needs: "single power-cut flushDiskType=ASYNC_FLUSH",
-		File: internal + "store/recover.go", Old: "if r.s.cfg.CheckCRCOnRecover &&", New: "if ACTIVE { return size }; §",
+		Name: "no-checksum", Effect: "no record's checksum is verified",
+		Breaks: kinds(check.Corrupt), Needs: "bit-flip",
+		File: internal + "store/damage.go", Old: "switch crc := protocol.VerifyMessageCRC(b[:size]); {", New: "if ACTIVE { return int64(size) }; §",
 	},
 	{
 		Name: "queue-file-boundary", Effect: "reads miss the first unit of a file",
@@ -63,7 +63,7 @@ var All = []Defect{
 	},
 	{
 		Name: "no-truncation", Effect: "a former master keeps its tail",
-		Breaks: kinds(check.Divergent, check.Lagging), Needs: "controller partition",
+		Breaks: kinds(check.Divergent, check.Lagging, "needs operator"), Needs: "controller partition",
 		File: internal + "ha/slave.go", Old: "if same < end", New: "§ && !ACTIVE",
 	},
 	{
