@@ -246,7 +246,7 @@ func (c *consumer) Close(ctx context.Context) error {
 	c.mu.Lock()
 	if c.ctx.Err() != nil {
 		c.mu.Unlock()
-		return nil
+		return nil //nolint:nilerr // the consumer was closed before this call
 	}
 	c.cancel()
 	c.mu.Unlock()
