@@ -278,12 +278,14 @@ func TestFollowUpRespondsToAnotherConnection(t *testing.T) {
 		}, Inline())
 	})}
 	consumer, producer := &peer{TCPConn: g.raw(), t: t}, &peer{TCPConn: g.raw(), t: t}
-	for range 2 {
+	for round := range 2 {
+		if round > 0 { // and not after the last round, whose follow-up may block for so long that the poller returns the connection
+			producer.awaitPolled(g)
+		}
 		consumer.send(codeHeld, "pull")
 		producer.send(codeWake, "send")
 		producer.expect("send")
 		responded <- struct{}{}
 		consumer.expect("pull")
-		producer.awaitPolled(g)
 	}
 }
