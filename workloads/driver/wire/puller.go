@@ -182,12 +182,25 @@ func (p *puller) fetchStartOffset() (int64, error) {
 		if at, ok := p.c.localOffset(p.q); ok {
 			return at, nil
 		}
-	} else {
-		at, err := nodeAt(p.c.client, q.Addr).CommittedOffset(ctx, p.c.cfg.Group, p.q)
-		if !protocol.IsResponseError(err, protocol.RespQueryNotFound) {
-			return at, err
-		}
+		return p.defaultOffset(ctx, q)
 	}
+	at, err := nodeAt(p.c.client, q.Addr).CommittedOffset(ctx, p.c.cfg.Group, p.q)
+	if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
+		at, err = p.defaultOffset(ctx, q)
+	} else if at > 0 { // 0 is also the response for a group without an offset, if the queue is young
+		return at, err
+	}
+	if err == nil && !p.stopped() {
+		// If a group's first commits for a topic arrive together, Java's broker acknowledges all of them but may keep only one
+		// (ConsumerOffsetManager.commitOffset in 5.3.3). The first commits therefore carry the start offsets, which are repeated.
+		_, failed := invoke(ctx, p.c.client, q.Addr, commitCommand(p.c.cfg.Group, p.q, at))
+		p.c.nameServers.reportError(driver.OpCommit, failed)
+	}
+	return at, err
+}
+
+// defaultOffset returns where a group without an offset starts.
+func (p *puller) defaultOffset(ctx context.Context, q routedQueue) (int64, error) {
 	if p.c.cfg.FromLast && p.q.Topic != p.c.retryTopic {
 		return nodeAt(p.c.client, q.Addr).MaxOffset(ctx, q.header())
 	}

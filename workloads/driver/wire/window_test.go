@@ -23,7 +23,7 @@ func TestCommitsAreNotReordered(t *testing.T) {
 	var commits atomic.Int32
 	first := make(chan struct{})
 	f.override(func(r *remoting.Request) bool {
-		if r.Code != protocol.CodeUpdateConsumerOffset || get(r, "topic") != "orders" {
+		if r.Code != protocol.CodeUpdateConsumerOffset || get(r, "topic") != "orders" || number(r, "commitOffset") == 0 {
 			return false
 		}
 		if commits.Add(1) == 1 {
@@ -43,6 +43,32 @@ func TestCommitsAreNotReordered(t *testing.T) {
 	alone := err != nil && strings.Contains(err.Error(), "previous commit is still outstanding") && commits.Load() == 1
 	if !alone && time.Since(begun) < requestTimeout { // later the first one has been given up, and the next may leave
 		t.Errorf("closed with %v after %d commits, want none after the outstanding one", err, commits.Load())
+	}
+}
+
+// TestFirstCommitsAreLost: Java's broker may acknowledge and drop a group's first commits for a topic. The next member must still
+// start after the messages that were handled.
+func TestFirstCommitsAreLost(t *testing.T) {
+	t.Parallel()
+	f := newFakeCluster(t)
+	f.addTopic("orders", 4)
+	fill(f, 100, "")
+	var commits atomic.Int32
+	f.override(func(r *remoting.Request) bool {
+		lost := r.Code == protocol.CodeUpdateConsumerOffset && get(r, "topic") == "orders" && commits.Add(1) < 4
+		if lost {
+			f.ok(r)
+		}
+		return lost
+	})
+	b := &inbox{got: map[string]int{}}
+	c := join(t, open(t, f), b, "one", "*")
+	waitFor(t, "all received", func() bool { return b.total() == 100 })
+	closeWithin(t, c)
+	for q := range 4 {
+		if got := f.offset("cg", "orders", q); got != 25 {
+			t.Errorf("committed offset of queue %d is %d, want 25", q, got)
+		}
 	}
 }
 
