@@ -318,13 +318,11 @@ func TestTwoDamagedMembers(t *testing.T) {
 	stored := o.peers[0].sendNumbered()
 	eventually(t, "the topic on the slave", func() bool { return o.peers[1].b.tables.Topics.Get("T") != nil })
 	o.crash(1, 0)
-	// Recovery takes a damaged record for a torn write if the leading zeros of its size end a sector; see the limits in guarantees.md.
-	victims := slices.DeleteFunc(slices.Clone(stored), func(m protocol.Message) bool { return m.PhysicalOffset%vfs.SectorSize > vfs.SectorSize-4 })
 	for i := range 2 {
 		if err := removeCheckpoint(o.path(i, "")); err != nil { // it has the confirm offset
 			t.Fatal(err)
 		}
-		flipBit(t, &o.configs[i], victims[len(victims)-10-i].PhysicalOffset+bodyOffset)
+		flipBit(t, &o.configs[i], stored[len(stored)-10-i].PhysicalOffset+bodyOffset)
 	}
 	for _, i := range []int{2, 1, 0} {
 		o.restart(i)

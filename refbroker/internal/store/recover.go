@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"math"
+	"math/bits"
 	"sync/atomic"
 	"time"
 
@@ -293,9 +294,11 @@ func (r *recovery) endOfDamage(f *segment) int64 {
 			return r.at
 		}
 	}
+	// A complete record begins with the leading zeros of its size, which prove nothing if they end a sector.
+	leadingZeros := int64(bits.LeadingZeros32(uint32(to-r.at)) / 8)
 	for from := r.at; from < to; {
 		next := min(to, from+vfs.SectorSize-(from-f.base)%vfs.SectorSize)
-		if bytes.Equal(f.slice(from, next), zeros[:next-from]) {
+		if next > r.at+leadingZeros && bytes.Equal(f.slice(from, next), zeros[:next-from]) {
 			return r.at
 		}
 		from = next

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"rmqbench/refbroker/internal/store/storetest"
+	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -355,6 +356,30 @@ func TestRepairBeyondCheckpoint(t *testing.T) {
 			v.repair(o.asReplica())
 			v.checkRestored()
 		})
+	}
+}
+
+// TestSizeFieldAtEndOfSector: the leading zeros of a damaged record's size do not make it a torn write.
+func TestSizeFieldAtEndOfSector(t *testing.T) {
+	t.Parallel()
+	const n = 3
+	padded := func(size int64) *original {
+		return newOriginal(t, func(i int, m *protocol.Message, _ int64) {
+			if i == n-1 {
+				m.Properties += "padding\x01." + strings.Repeat(".", int(size)) + "\x02"
+			}
+		})
+	}
+	start := padded(0).start(n)
+	for _, inSector := range []int64{1, 2, 3, 4} {
+		o := padded(vfs.SectorSize - (start+inSector)%vfs.SectorSize)
+		equal(t, (o.start(n)+inSector)%vfs.SectorSize, 0)
+		v := o.damaged(t, afterKill, func(v *victim) {
+			v.files.editCheckpoint(func(c *checkpointData) { c.logOffset = 0 })
+			v.flip(o.start(n) + recordFields(o.messages[n])["body"])
+		})
+		v.repair(o.asReplica())
+		v.checkRestored()
 	}
 }
 
