@@ -289,8 +289,7 @@ func (r *recovery) endOfDamage(f *segment) int64 {
 		return r.at
 	}
 	if to == f.end() {
-		size, err := protocol.DecodeMessage(f.slice(r.at, to), &m)
-		if to = r.at + int64(size); err != nil || m.PhysicalOffset != r.at || f.data[to-1-f.base] == 0 {
+		if to = r.at + damagedRecordSize(f.slice(r.at, to), r.at); to == r.at || f.data[to-1-f.base] == 0 {
 			return r.at
 		}
 	}
@@ -304,6 +303,25 @@ func (r *recovery) endOfDamage(f *segment) int64 {
 		from = next
 	}
 	return to
+}
+
+// damagedRecordSize returns the size of the invalid record at the start of b, whose physical offset is at. It returns 0 unless the
+// record has a consistent header, or its size field or the sum of its other lengths leads to the end of a checksum property.
+func damagedRecordSize(b []byte, at int64) int64 {
+	var m protocol.Message
+	if size, err := protocol.DecodeMessage(b, &m); err == nil && m.PhysicalOffset == at {
+		return int64(size)
+	}
+	if len(b) < minRecordSize {
+		return 0
+	}
+	_, sum := sumLengths(b)
+	for _, size := range []int64{sum, int64(binary.BigEndian.Uint32(b))} {
+		if size <= int64(len(b)) && protocol.VerifyMessageCRC(b[:size]) == protocol.CRCInvalid {
+			return size
+		}
+	}
+	return 0
 }
 
 // recoverRecord processes the record at the start of b, and reports whether it is valid.

@@ -349,7 +349,7 @@ func TestRepairBeyondCheckpoint(t *testing.T) {
 		t.Run(field, func(t *testing.T) {
 			v := o.damaged(t, afterKill, func(v *victim) {
 				v.files.editCheckpoint(func(c *checkpointData) { c.logOffset = 0 })
-				for _, i := range []int{0, o.inFile(1)[0] - 1, tailMessages - 2} {
+				for _, i := range []int{0, o.inFile(1)[0] - 1, tailMessages - 3, tailMessages - 1} {
 					v.flip(o.start(i) + recordFields(o.messages[i])[field])
 				}
 			})
