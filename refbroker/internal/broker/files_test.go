@@ -214,3 +214,24 @@ func TestDamagedFileStopsStart(t *testing.T) {
 		}
 	}
 }
+
+// TestOffsetPastTheEnd: after a crash, a group must not skip the messages that take the offsets of lost messages.
+func TestOffsetPastTheEnd(t *testing.T) {
+	t.Parallel()
+	cfg, k := brokertest.Config(storetest.TempDir(t)), protocol.TopicGroup{Topic: "T", Group: "G"}
+	p := startWith(t, cfg)
+	p.Send("T", 0, "kept", "")
+	p.b.tables.Offsets.Commit(k, 0, 5)
+	p.close()
+	p = startWith(t, cfg)
+	if at := p.b.tables.Offsets.Query(k, 0); at != 5 {
+		t.Errorf("after a clean shutdown the offset is %d, want 5", at)
+	}
+	p.close()
+	if err := os.WriteFile(filepath.Join(cfg.StorePathRootDir, "abort"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if at := startWith(t, cfg).b.tables.Offsets.Query(k, 0); at != 1 {
+		t.Errorf("after a crash the offset is %d, want 1", at)
+	}
+}

@@ -69,32 +69,43 @@ func (b *Broker) BecomeMaster(epoch int32, before func()) error {
 	return nil
 }
 
-// clampSystemOffsets moves the offsets of the broker's own groups back to the end of their queues. The offsets are
-// past the end if the log was lost or removed, and the groups would then skip new records. The corrected offsets are
-// saved at once, because by the time of a crash the queues may have grown past the old offsets.
-func (b *Broker) clampSystemOffsets() {
-	moved := false
-	lag := map[protocol.TopicGroup]int64{
-		{Topic: protocol.TopicHalf, Group: txn.SystemGroup}:            0,
-		{Topic: protocol.TopicOpHalf, Group: txn.SystemGroup}:          0,
-		{Topic: b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup}: 1, // commits the last record, not the next
+// clampOffsets moves committed offsets back to the end of their queues. An offset is past the end if the log has lost records, and
+// its group would then skip the new records that get the same offsets. The corrected offsets are saved at once, because by the
+// time of a crash the queues may have grown past the old offsets.
+//
+// If the log cannot have lost anything, a user has set such an offset on purpose, and it stays, as in Java.
+func (b *Broker) clampOffsets() {
+	topics, offsets := b.tables.Topics, b.tables.Offsets
+	revive := protocol.TopicGroup{Topic: topics.ReviveTopic(), Group: pop.ReviveGroup}
+	groups := []protocol.TopicGroup{revive, {Topic: protocol.TopicHalf, Group: txn.SystemGroup}, {Topic: protocol.TopicOpHalf, Group: txn.SystemGroup}}
+	if !b.store.StoppedCleanly() || b.cfg.Get().EnableControllerMode {
+		groups = offsets.Keys()
 	}
-	for k, last := range lag {
-		for queue, at := range b.tables.Offsets.Committed(k) {
-			if end := b.store.MaxOffset(k.Topic, queue) - last; at > end {
-				b.tables.Offsets.Commit(k, queue, end)
-				moved = true
+	moved := 0
+	for _, k := range groups {
+		if t := topics.Get(k.Topic); t != nil && t.Mapping != nil { // a static topic's offsets are not those of the local queue
+			continue
+		}
+		for queue, at := range offsets.Committed(k) {
+			end := b.store.MaxOffset(k.Topic, queue)
+			if k == revive { // this group commits its last record, not the next one
+				end--
+			}
+			if at > end {
+				offsets.Commit(k, queue, end)
+				moved++
 			}
 		}
 	}
-	if moved {
+	if moved > 0 {
+		b.log.Warn("committed offsets were past the end of their queues, and now point to the end", "offsets", moved)
 		meta.LogUnsaved(b.log, "consumer offsets", b.saveOffsets())
 	}
 }
 
 // promote starts the master's services, and only then lets clients see the new role.
 func (b *Broker) promote() error {
-	b.clampSystemOffsets()
+	b.clampOffsets()
 	b.role.SetPromoting(true)
 	defer b.role.SetPromoting(false)
 	t := role.NewTenure(true, protocol.MasterID)

@@ -203,6 +203,13 @@ func (o *Offsets) GroupsOf(topic string) []string {
 	return groups
 }
 
+// Keys returns the topics and groups that have committed offsets.
+func (o *Offsets) Keys() []protocol.TopicGroup {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	return slices.AppendSeq(slices.Collect(maps.Keys(o.committed)), maps.Keys(o.lmq))
+}
+
 // Committed returns the committed offsets of a group on a topic.
 func (o *Offsets) Committed(k protocol.TopicGroup) map[int32]int64 {
 	o.mu.RLock()
