@@ -548,6 +548,9 @@ func (r *recovery) queuesGone() bool {
 // replayFrom makes the next recovery replay the log from an offset, in case the current recovery's work does not become durable.
 // The checkpoint's entries for the log itself stay valid.
 func (r *recovery) replayFrom(from int64) error {
+	if err := r.markCrashed(); err != nil { // first, because a recovery after a clean shutdown ignores the lowered offset
+		return err
+	}
 	r.replayMarked = true
 	from -= from % r.s.log.fileSize
 	r.s.checkpoint.update(func(t *checkpointData) {
@@ -555,14 +558,16 @@ func (r *recovery) replayFrom(from int64) error {
 			t.queueOffset = from
 		}
 	})
-	return errors.Join(r.markCrashed(), r.s.checkpoint.write())
+	return r.s.checkpoint.write()
 }
 
-// markCrashed creates the abort file, so that the next recovery assumes a crash if this one does not finish.
+// markCrashed creates the abort file, so that the next recovery assumes a crash if this one does not finish. The next write of the
+// checkpoint records the same, in case the abort file is lost.
 func (r *recovery) markCrashed() error {
 	if !r.clean {
 		return nil
 	}
+	r.s.checkpoint.update(func(t *checkpointData) { t.running = true })
 	return r.s.writeAbortFile(true)
 }
 

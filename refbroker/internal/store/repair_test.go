@@ -9,10 +9,13 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/internal/vfs"
+	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
 )
 
@@ -380,6 +383,31 @@ func TestSizeFieldAtEndOfSector(t *testing.T) {
 		})
 		v.repair(o.asReplica())
 		v.checkRestored()
+	}
+}
+
+// TestInterruptedRebuildOfQueue: whichever operation fails while a deleted queue is rebuilt, the next Open rebuilds the queue.
+func TestInterruptedRebuildOfQueue(t *testing.T) {
+	t.Parallel()
+	o := newOriginal(t, nil)
+	for n, failed := int64(1), true; failed; n++ {
+		v := o.damaged(t, afterStop, func(v *victim) {
+			must(t, os.RemoveAll(v.files.path("consumequeue/T/1")))
+			var writes atomic.Int64
+			log, _ := logged()
+			s, err := Open(v.files.cfg, Options{Log: log, FS: vfstest.Inject(unsynced, func(op vfstest.Op, _ string) error {
+				if op.Modifies() && writes.Add(1) == n {
+					return syscall.ENOSPC
+				}
+				return nil
+			})})
+			if failed = writes.Load() >= n; err == nil {
+				_ = s.Close() // it may be the operation that fails
+			}
+			must(t, os.RemoveAll(v.files.path("abort")))
+		})
+		v.checkMessages(tailMessages)
+		must(t, v.Close())
 	}
 }
 
