@@ -408,7 +408,15 @@ func (b *Broker) sampleMeters() {
 	b.stats.SampleMeters(time.Now(), func(f func(*stats.Topic)) { b.tables.Topics.Each(func(t *meta.Topic) { f(t.Stats) }) })
 }
 
-func (b *Broker) saveOffsets() error { return b.tables.Offsets.Save(b.store.Flush) }
+// saveOffsets saves the consumer offsets. While they depend on unconfirmed records, the file keeps the older offsets.
+func (b *Broker) saveOffsets() error {
+	err := b.tables.Offsets.Save(b.store.FlushConfirmed)
+	if errors.Is(err, store.ErrUnconfirmed) {
+		b.log.Warn("consumer offsets are not saved yet; after a restart, messages may be delivered again", "because", err)
+		return nil
+	}
+	return err
+}
 
 // every calls f at an interval until the broker stops.
 func (b *Broker) every(interval time.Duration, f func()) {

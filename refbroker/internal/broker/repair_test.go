@@ -333,3 +333,30 @@ func TestTwoDamagedMembers(t *testing.T) {
 	}
 	master.wantIntact(stored)
 }
+
+// TestOffsetsWaitForTheReplicas: a master does not save offsets that depend on a record of which it has the only copy.
+func TestOffsetsWaitForTheReplicas(t *testing.T) {
+	t.Parallel()
+	o := startSafeGroup(t, nil)
+	b, k := o.peers[0].b, protocol.TopicGroup{Topic: "T", Group: "waiting"}
+	isSaved := func() bool {
+		if err := b.saveOffsets(); err != nil {
+			t.Fatal(err)
+		}
+		text, _ := os.ReadFile(o.path(0, "config/consumerOffset.json")) // it may not exist yet
+		return strings.Contains(string(text), k.String())
+	}
+	o.peers[0].Send("T", 0, "on all replicas", "")
+	o.crash(1, 2)
+	if res := b.store.Append(&protocol.Message{Topic: "T", Body: []byte("only on the master")}); res.Status != store.PutOK {
+		t.Fatal(res.Status)
+	}
+	b.tables.Offsets.RequireLogFlush()
+	b.tables.Offsets.Commit(k, 0, 1)
+	if isSaved() {
+		t.Fatal("the offset was saved while no replica had the record")
+	}
+	o.restart(1)
+	o.restart(2)
+	eventually(t, "the offset is saved", isSaved)
+}

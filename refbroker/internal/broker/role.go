@@ -99,7 +99,7 @@ func (b *Broker) clampOffsets() {
 	}
 	if moved > 0 {
 		b.log.Warn("committed offsets were past the end of their queues, and now point to the end", "offsets", moved)
-		meta.LogUnsaved(b.log, "consumer offsets", b.saveOffsets())
+		meta.LogUnsaved(b.log, "consumer offsets", offsets.Save(b.store.Flush))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"time"
 
 	"rmqbench/refbroker/protocol"
 )
@@ -79,6 +80,33 @@ func (s *Store) AwaitDurable() error {
 	return s.Flush()
 }
 
+// ErrUnconfirmed means that the log ends with records that only this replica is known to have.
+var ErrUnconfirmed = errors.New("the replicas have not confirmed the last records")
+
+// confirmTimeout is how long FlushConfirmed waits for the replicas.
+const confirmTimeout = time.Second
+
+// FlushConfirmed is Flush, and also waits until the confirm offset covers the records that this store has appended as master. It
+// returns ErrUnconfirmed after confirmTimeout.
+//
+// Call it before saving an offset that counts on such records. A flush alone is not enough: damage may remove the only copy of
+// the records, and leave the saved offset.
+func (s *Store) FlushConfirmed() error {
+	end := s.log.writeOffset.Load()
+	if s.log.mode.Load() == modeSlave {
+		end = min(end, s.demotedEnd.Load())
+	}
+	if err := s.Flush(); err != nil {
+		return err
+	}
+	for deadline := time.Now().Add(confirmTimeout); s.confirmOffset.Load() < end; time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			return ErrUnconfirmed
+		}
+	}
+	return nil
+}
+
 // KeepAbortFile makes Close keep the abort file, because the log has not been verified since an unclean
 // shutdown. Call it before Close.
 func (s *Store) KeepAbortFile() { s.keepAbortFile = true }
@@ -128,6 +156,7 @@ func (s *Store) BecomeSlave() error {
 	if err := l.drain(); err != nil {
 		return fmt.Errorf("write the staged messages: %w", err) // the next call resumes here
 	}
+	s.demotedEnd.Store(l.writeOffset.Load())
 	l.mode.Store(modeSlave)
 	return nil
 }

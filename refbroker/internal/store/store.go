@@ -80,6 +80,7 @@ type Store struct {
 	diskFull       atomic.Pointer[error] // set while appends are rejected for lack of space
 	confirmOffset  atomic.Int64          // see SetConfirmOffset
 	promotedEnd    atomic.Int64          // see dispatchLimit
+	demotedEnd     atomic.Int64          // end of the log when the store last became a slave
 	truncations    int64                 // calls of Truncate that removed records; guarded by cleaner.mu
 	damage         damageReports
 	onGrowth       atomic.Pointer[func()]

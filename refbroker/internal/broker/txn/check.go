@@ -218,7 +218,9 @@ func (c *checkRun) commitProgress(at int64) {
 		if at != c.half {
 			c.s.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicHalf, Group: SystemGroup}, c.queue, at)
 			// Save at once: after a crash, a Java broker would check the messages that were put back a second time.
-			meta.LogUnsaved(c.s.Log, "consumer offsets", c.s.Offsets.Save(c.s.Store.Flush))
+			if err := c.s.Offsets.Save(c.s.Store.FlushConfirmed); !errors.Is(err, store.ErrUnconfirmed) { // or else saved later
+				meta.LogUnsaved(c.s.Log, "consumer offsets", err)
+			}
 		}
 		if op != c.op { // after the save: with this offset and the old half offset, ended transactions would seem open
 			c.s.Offsets.Commit(protocol.TopicGroup{Topic: protocol.TopicOpHalf, Group: SystemGroup}, c.queue, op)
