@@ -159,3 +159,48 @@ func TestLateResponses(t *testing.T) {
 		expect(t, responses, "b", "c")
 	}
 }
+
+// A backlog of requests is written in order, and no buffer grows with it.
+func TestBacklogIsQueuedInChunks(t *testing.T) {
+	t.Parallel()
+	g := start(t, ServerOptions{}, ClientOptions{}, nil)
+	b, responses := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
+	batchOf(t, b, responses, "connect")
+	b.Release()
+	expect(t, responses, "connect")
+	conn, err := g.client.Conn(g.addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for round := range 3 { // later rounds reuse the chunks
+		conn.mu.Lock()
+		conn.output.corked = true
+		conn.mu.Unlock()
+		var bodies []string
+		for i := range 100 {
+			body := strings.Repeat(fmt.Sprintf("%d-%02d", round, i), 10_000)
+			if bodies = append(bodies, body); i%20 < 10 {
+				batchOf(t, b, responses, body)
+				b.Release()
+				continue
+			}
+			err := conn.Go(&protocol.Command{Code: codeInline, Body: []byte(body)}, time.Minute, func(resp *protocol.Command, err error) {
+				if err != nil {
+					responses <- err.Error()
+					return
+				}
+				responses <- string(resp.Body)
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		conn.mu.Lock()
+		if size := cap(conn.output.buf); size > 2*chunkSize {
+			t.Errorf("the buffer has grown to %d bytes", size)
+		}
+		conn.output.corked = false
+		conn.flushSoon(false)
+		expect(t, responses, bodies...)
+	}
+}

@@ -159,6 +159,8 @@ func (c *Conn) encodeCall(cmd *protocol.Command, opaque, flag int32) error {
 	if c.encoding != nil {
 		out.Encoding = *c.encoding
 	}
+	const headerRoom = 1 << 10 // a longer header only makes the buffer grow
+	c.output.makeRoom(headerRoom + len(out.Body))
 	err := c.output.append(&out, bodyPart{})
 	c.accountOutput()
 	return err

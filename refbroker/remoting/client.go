@@ -408,6 +408,7 @@ func (c *Conn) enqueueBatch(b *Batch, end int) {
 	if len(o.buf) == 0 { // swap the buffers instead of copying
 		o.buf, b.frames = b.frames[:end], o.buf
 	} else {
+		o.makeRoom(end)
 		o.buf = append(o.buf, b.frames[:end]...)
 	}
 	o.pending.Add(int64(end))

@@ -51,7 +51,7 @@ type output struct {
 	keep      int
 }
 
-// bodyPart is a body that is written after the first end bytes of a buffer.
+// bodyPart is a body that is written after the first end bytes of a buffer. With end 0, it is an earlier buffer; see makeRoom.
 type bodyPart struct {
 	end     int
 	segs    [][]byte
@@ -102,11 +102,37 @@ func (o *output) append(cmd *protocol.Command, body bodyPart) error {
 		return nil
 	}
 	body.end = len(o.buf)
-	o.parts = append(o.parts, body)
-	o.partBytes += int64(size)
-	o.partCosts += body.cost()
+	o.addPart(body)
 	o.pending.Add(int64(len(o.buf) - before + size))
 	return nil
+}
+
+// chunkSize is the size of the buffers that hold a backlog of requests.
+const chunkSize = keepBuffer
+
+var chunks = sync.Pool{New: func() any { return new([chunkSize]byte) }}
+
+// makeRoom is called before about n bytes of requests are appended. If they would not fit into a chunk, the buffer becomes a
+// part, and a new chunk takes its place. One growing buffer would be copied again and again, so that a client which has fallen
+// behind would become slower, and never catch up.
+func (o *output) makeRoom(n int) {
+	full := o.buf
+	hasBodies := len(o.parts) > 0 && o.parts[len(o.parts)-1].end > 0 // they refer to positions in the buffer
+	if len(full) == 0 || len(full)+n <= chunkSize || hasBodies {
+		return
+	}
+	part := bodyPart{segs: [][]byte{full}, heap: int64(cap(full))}
+	if cap(full) == chunkSize {
+		part.release = func() { chunks.Put((*[chunkSize]byte)(full[:chunkSize])) }
+	}
+	o.addPart(part)
+	o.buf = chunks.Get().(*[chunkSize]byte)[:0]
+}
+
+func (o *output) addPart(p bodyPart) {
+	o.parts = append(o.parts, p)
+	o.partBytes += p.size()
+	o.partCosts += p.cost()
 }
 
 // drop discards the pending output, and returns the parts that must be freed.
