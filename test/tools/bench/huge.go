@@ -31,7 +31,9 @@ var hugeStage = stage{
 		{name: "huge-p99", title: "huge backlog: p99 of 5,000 sends/s during the drain at full speed", unit: micros, from: "huge-drain"},
 		{name: "huge-p99-before", title: "huge backlog: send p99 before there is one", unit: micros, from: "huge-drain"},
 		{name: "huge-p99-growth", title: "huge backlog: send p99 during the drain at full speed / before", unit: unit{lower: true, digits: 1},
-			goal: goal{atMost: 2}, from: "huge-drain"},
+			from: "huge-drain"},
+		{name: "huge-p99-limit", title: "huge backlog: send p99 during the drain at full speed / that of the limit", unit: unit{lower: true, digits: 1},
+			goal: goal{atMost: 1}, from: "huge-drain"},
 		{name: "huge-p99-paced", title: "huge backlog: send p99 during a drain at 50,000 msg/s", unit: micros, from: "huge-drain"},
 		{name: "huge-p99-paced-growth", title: "huge backlog: send p99 during a drain at 50,000 msg/s / before", unit: unit{lower: true, digits: 1},
 			goal: goal{atMost: 2}, from: "huge-drain"},
@@ -158,10 +160,21 @@ func (h hugeBacklog) fillAndDrain(ctx context.Context, t *target) (s sample, err
 	if err != nil {
 		return s, err
 	}
-	s, during, err := h.drain(ctx, t, first)
+	echo, err := startEcho(ctx, t.bench)
+	if err != nil {
+		return s, err
+	}
+	defer echo.stopLimit()
+	defer echo.remove()
+	// The limit gets the same sends at the same time, so it waits for a CPU as long as the broker does.
+	var during sample
+	limit, err := echo.probeSends(ctx, h.size, func() (err error) {
+		s, during, err = h.drain(ctx, t, first)
+		return err
+	})
 	s.derived = map[string]sample{
 		"huge-p99-before": before,
-		"huge-p99":        during, "huge-p99-growth": latencyGrowth(before, during),
+		"huge-p99":        during, "huge-p99-growth": latencyGrowth(before, during), "huge-p99-limit": latencyGrowth(limit, during),
 		"huge-p99-paced": paced, "huge-p99-paced-growth": latencyGrowth(before, paced),
 	}
 	return s, err
