@@ -163,43 +163,47 @@ func TestLateResponses(t *testing.T) {
 // A backlog of requests is written in order, and no buffer grows with it.
 func TestBacklogIsQueuedInChunks(t *testing.T) {
 	t.Parallel()
+	const requests = 100
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
-	b, responses := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
-	batchOf(t, b, responses, "connect")
-	b.Release()
-	expect(t, responses, "connect")
-	conn, err := g.client.Conn(g.addr)
-	if err != nil {
-		t.Fatal(err)
+	responses := make(chan string, requests)
+	batched := func(client *Client, body string) {
+		b := client.Batch(g.addr, time.Minute)
+		batchOf(t, b, responses, body)
+		b.Release()
 	}
-	for round := range 3 { // later rounds reuse the chunks
-		conn.mu.Lock()
-		conn.output.corked = true
-		conn.mu.Unlock()
-		var bodies []string
-		for i := range 100 {
-			body := strings.Repeat(fmt.Sprintf("%d-%02d", round, i), 10_000)
-			if bodies = append(bodies, body); i%20 < 10 {
-				batchOf(t, b, responses, body)
-				b.Release()
-				continue
-			}
-			err := conn.Go(&protocol.Command{Code: codeInline, Body: []byte(body)}, time.Minute, func(resp *protocol.Command, err error) {
+	single := func(client *Client, body string) {
+		err := client.GoTimeout(g.addr, &protocol.Command{Code: codeInline, Body: []byte(body)}, time.Minute,
+			func(resp *protocol.Command, err error) {
 				if err != nil {
 					responses <- err.Error()
 					return
 				}
 				responses <- string(resp.Body)
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for round, send := range []func(*Client, string){batched, single, batched} { // later rounds reuse the chunks
+		client := NewClient(ClientOptions{Log: quiet(), DialTimeout: time.Minute})
+		t.Cleanup(client.Close)
+		conn, err := client.Conn(g.addr)
+		if err != nil {
+			t.Fatal(err)
 		}
 		conn.mu.Lock()
-		if size := cap(conn.output.buf); size > 2*chunkSize {
-			t.Errorf("the buffer has grown to %d bytes", size)
+		conn.output.writing = true // as if a write were blocked
+		conn.mu.Unlock()
+		var bodies []string
+		for i := range requests {
+			bodies = append(bodies, strings.Repeat(fmt.Sprintf("%d-%02d", round, i), 10_000))
+			send(client, bodies[i])
 		}
-		conn.output.corked = false
+		conn.mu.Lock()
+		if size := cap(conn.output.buf); size > chunkSize {
+			t.Errorf("round %d: the buffer has grown to %d bytes", round, size)
+		}
+		conn.output.writing = false
 		conn.flushSoon(false)
 		expect(t, responses, bodies...)
 	}

@@ -126,7 +126,9 @@ func (o *output) makeRoom(n int) {
 		part.release = func() { chunks.Put((*[chunkSize]byte)(full[:chunkSize])) }
 	}
 	o.addPart(part)
-	o.buf = chunks.Get().(*[chunkSize]byte)[:0]
+	if o.buf = nil; n <= chunkSize { // a larger request gets a buffer of its own size
+		o.buf = chunks.Get().(*[chunkSize]byte)[:0]
+	}
 }
 
 func (o *output) addPart(p bodyPart) {
