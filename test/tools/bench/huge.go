@@ -166,7 +166,8 @@ func (h hugeBacklog) fillAndDrain(ctx context.Context, t *target) (s sample, err
 	}
 	defer echo.stopLimit()
 	defer echo.remove()
-	// The limit gets the same sends at the same time, so it waits for a CPU as long as the broker does.
+	// The limit gets the same sends at the same time, so it waits for a CPU as long as the broker does. These sends
+	// add to the load of the machine, and thereby to huge-p99 and huge-p99-growth.
 	var during sample
 	limit, err := echo.probeSends(ctx, h.size, func() (err error) {
 		s, during, err = h.drain(ctx, t, first)

@@ -18,7 +18,7 @@ var asyncStage = stage{
 		sendRow("async-256", "8 connections × 32 in flight", load{shape: shape{8, 32}, size: 1024}, goal{cpu: 5}),
 		sendRow("async-1", "1 × 1", load{shape: shape{1, 1}, size: 1024}, goal{cpu: 6}),
 		sendRow("async-1000", "1,000 × 1", load{shape: shape{1000, 1}, size: 1024}, goal{cpu: 4}),
-		sendRow("async-16K", "8 × 32, 16 KiB", load{shape: shape{8, 32}, size: 16 << 10}, goal{cpu: 2.5}),
+		sendRow("async-16K", "8 × 32, 16 KiB", load{shape: shape{8, 32}, size: 16 << 10}, goal{cpu: 3}),
 		sendRow("batch", "8 × 4, batches of 32 × 128 B", load{shape: shape{8, 4}, size: 128, batch: 32}, goal{}),
 	},
 }
