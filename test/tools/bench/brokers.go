@@ -35,6 +35,9 @@ type entrant struct {
 	set     []string // as for --set
 }
 
+// dirName returns the name of the directory for the entrant's runs.
+func (en entrant) dirName() string { return strings.ReplaceAll(en.name, " ", "-") + "-" + en.profile }
+
 const javaVersion = "java.version=5.5.0"
 
 // The systems on one node. RocketMQ's protocol gets the driver wire, because client-go would be the bottleneck.
@@ -49,14 +52,11 @@ var (
 	}}
 )
 
-// The replicated systems. RocketMQ has three replicas, as Kafka and RabbitMQ do, because one survivor could not store two
-// copies. Its driver is wire, which looks for the new master after a failed send, as the other systems' drivers do.
+// The replicated systems. RocketMQ has three replicas, because one survivor could not store two copies. Its driver is wire,
+// which looks for the new master after a failed send, so that the outage does not depend on a client's timer.
 var (
 	replicatedRocketMQ  = entrant{rocketmq, "java-controller", wire.Name, []string{javaVersion, "replicas=3"}}
 	replicatedRefbroker = entrant{refbroker, "go-controller", wire.Name, []string{"replicas=3"}}
-	replicatedKafka     = entrant{name: "Kafka", profile: "kafka-3"}
-	replicatedRabbitMQ  = entrant{name: "RabbitMQ quorum", profile: "rabbitmq-3"}
-	replicatedArtemis   = entrant{name: "Artemis", profile: "artemis-ha"}
 )
 
 // experiment is a workload in workloadDir, and the systems that can run it under equal terms.
@@ -111,7 +111,7 @@ var experiments = []experiment{
 		panel:      "Delivered rate, single messages",
 		situation:  "with single messages at full speed",
 		durability: "memory",
-		entrants:   []entrant{singleRocketMQ, singleRefbroker, singleRabbitMQ, singleArtemis, singleActiveMQ},
+		entrants:   []entrant{singleRocketMQ, singleRefbroker},
 		columns:    throughputColumns,
 		expected:   atFullSpeed,
 	}, {
@@ -129,7 +129,7 @@ var experiments = []experiment{
 		panel:      "Outage for producers",
 		situation:  "after a master is killed",
 		durability: "replicated",
-		entrants:   []entrant{replicatedRocketMQ, replicatedRefbroker, replicatedKafka, replicatedRabbitMQ, replicatedArtemis},
+		entrants:   []entrant{replicatedRocketMQ, replicatedRefbroker},
 		columns: []column{
 			{"kill.client", "outage for producers", results.Lower, locale.Micros[float64]},
 			{"kill.consume", "outage for consumers", results.Lower, locale.Micros[float64]},
@@ -141,9 +141,9 @@ var experiments = []experiment{
 var featureEntrants = []entrant{
 	{rocketmq, "java-single", "", []string{javaVersion}}, {rocketmq, "java-controller", "", []string{javaVersion}},
 	{name: refbroker, profile: "go-single"}, {name: refbroker, profile: "go-controller"},
-	singleKafka, replicatedKafka,
-	singleRabbitMQ, replicatedRabbitMQ, {"RabbitMQ stream", "rabbitmq-3", "", []string{"client.queueType=stream"}},
-	singleArtemis, replicatedArtemis, singleActiveMQ,
+	singleKafka, {name: "Kafka", profile: "kafka-3"},
+	singleRabbitMQ, {name: "RabbitMQ quorum", profile: "rabbitmq-3"}, {"RabbitMQ stream", "rabbitmq-3", "", []string{"client.queueType=stream"}},
+	singleArtemis, {name: "Artemis", profile: "artemis-ha"}, singleActiveMQ,
 }
 
 // comparison is the data of a page.
@@ -204,8 +204,8 @@ type comparisonJob struct {
 
 const featuresPart = "features"
 
-// coolDown is short, because a Java broker that waits for its next experiment never lets the machine become idle.
-const coolDown = 5 * time.Second
+// coolDown is the longest wait for the machine to become idle before a run.
+const coolDown = 30 * time.Second
 
 // runComparison implements `bench brokers` and `bench java`. It measures the systems of the first page, and writes all pages.
 // Runs that are already in the directory are kept, so an interrupted command can be repeated.
@@ -251,8 +251,13 @@ func runComparison(ctx context.Context, args []string, pages ...comparisonPage) 
 func (j *comparisonJob) measure(ctx context.Context, p comparisonPage) (c comparison, err error) {
 	c.Results = map[string]map[string]*series{}
 	for round := 1; round <= j.rounds; round++ {
-		if err := j.runRound(ctx, p, round, c); err != nil {
-			return c, fmt.Errorf("round %d: %w", round, err)
+		for _, e := range experiments {
+			if !slices.Contains(j.only, e.name) {
+				continue
+			}
+			if err := j.runRound(ctx, e, p.selectEntrants(e), round, c); err != nil {
+				return c, fmt.Errorf("%s, round %d: %w", e.name, round, err)
+			}
 		}
 	}
 	if slices.Contains(j.only, featuresPart) && p.hasFeatures {
@@ -261,33 +266,26 @@ func (j *comparisonJob) measure(ctx context.Context, p comparisonPage) (c compar
 	return c, err
 }
 
-// runRound runs each experiment once on each system, as a round of `rmqbench compare` does. A system is started and warmed up
-// for the round, and runs its experiments one after the other. The order of the systems is reversed in every second round.
-// Each round has its own seed, so that its faults come at other times.
-func (j *comparisonJob) runRound(ctx context.Context, p comparisonPage, round int, c comparison) error {
+// runRound runs an experiment once on each system, as a round of `rmqbench compare` does. Each run has its own start and warm-up
+// of the system. The order of the systems is reversed in every second round. Each round has its own seed, so that its faults come
+// at other times.
+func (j *comparisonJob) runRound(ctx context.Context, e experiment, entrants []entrant, round int, c comparison) error {
+	if round%2 == 0 {
+		slices.Reverse(entrants)
+	}
 	var jobs []*runner.Job
-	add := map[*runner.Job]func(*results.Record){}
-	for _, e := range experiments {
-		if !slices.Contains(j.only, e.name) {
-			continue
+	seriesOf := map[*runner.Job]*series{}
+	for _, en := range entrants {
+		o := j.options
+		o.Workload, o.Profile, o.Driver = filepath.Join(workloadDir, e.name+".yaml"), en.profile, en.driver
+		o.Set = append([]string{"durability=" + e.durability, "length=" + j.length.String(), "seed=" + strconv.Itoa(round)}, en.set...)
+		o.Out = filepath.Join(j.dir, e.name, en.dirName(), strconv.Itoa(round))
+		job, err := runner.Prepare(o)
+		if err != nil {
+			return fmt.Errorf("%s: %w", en.name, err)
 		}
-		entrants := p.selectEntrants(e)
-		if round%2 == 0 {
-			slices.Reverse(entrants)
-		}
-		for _, en := range entrants {
-			o := j.options
-			o.Workload, o.Profile, o.Driver = filepath.Join(workloadDir, e.name+".yaml"), en.profile, en.driver
-			o.Set = append([]string{"durability=" + e.durability, "length=" + j.length.String(), "seed=" + strconv.Itoa(round)}, en.set...)
-			o.Out = filepath.Join(j.dir, e.name, en.profile, strconv.Itoa(round))
-			job, err := runner.Prepare(o)
-			if err != nil {
-				return fmt.Errorf("%s on %s: %w", e.name, en.name, err)
-			}
-			s := c.ensureSeries(e.name, en.name)
-			s.Length = j.length
-			jobs, add[job] = append(jobs, job), func(r *results.Record) { s.add(round, r, e.columns, e.expected) }
-		}
+		jobs, seriesOf[job] = append(jobs, job), c.ensureSeries(e.name, en.name)
+		seriesOf[job].Length = j.length
 	}
 	for done, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: 1, Resume: true, CoolDown: coolDown, Observer: progress{}}) {
 		if err := errors.Join(err, ctx.Err()); err != nil {
@@ -297,7 +295,7 @@ func (j *comparisonJob) runRound(ctx context.Context, p comparisonPage, round in
 			if r.Record == nil {
 				return fmt.Errorf("%s: %w", r.Job.Options.Out, r.Err)
 			}
-			add[r.Job](r.Record)
+			seriesOf[r.Job].add(round, r.Record, e.columns, e.expected)
 		}
 	}
 	return nil
@@ -317,7 +315,7 @@ func (c comparison) ensureSeries(experiment, system string) *series {
 func (j *comparisonJob) tryFeatures(ctx context.Context) (map[string][]results.FeatureTarget, error) {
 	all := map[string][]results.FeatureTarget{}
 	for _, en := range featureEntrants {
-		dir := filepath.Join(j.dir, featuresPart, strings.ReplaceAll(en.name, " ", "-")+"-"+en.profile)
+		dir := filepath.Join(j.dir, featuresPart, en.dirName())
 		target, err := readJSON[*results.FeatureTarget](dir+".json", "remove it to try the features again")
 		if errors.Is(err, fs.ErrNotExist) {
 			if target, err = j.tryFeaturesOf(ctx, en, dir); err == nil {

@@ -74,7 +74,7 @@ func TestComparisonPage(t *testing.T) {
 		},
 	}
 	c.Results["everyday"]["Kafka"].Remarks = []string{"round 2: late"}
-	page := pageWithParts("summary", "everyday", "single", "batches", "failover", featuresPart, "circumstances")
+	page := pageWithParts("summary", "everyday", "batches", featuresPart, "circumstances")
 	files, err := brokersPage.generate(fstest.MapFS{"docs/brokers.md": page}, c)
 	if err != nil {
 		t.Fatal(err)
@@ -94,6 +94,10 @@ func TestComparisonPage(t *testing.T) {
 	javaPage.update(&stored, c)
 	if len(stored.Results["everyday"]) != 2 || len(stored.Results["single"]) != 1 || stored.Features != nil || len(c.Results["everyday"]) != 4 {
 		t.Errorf("the update of the page about Java gives %+v", stored)
+	}
+	brokersPage.update(&c, stored)
+	if c.Results["single"] != nil {
+		t.Error("the page about all brokers has taken an experiment that it does not show")
 	}
 }
 

@@ -23,13 +23,16 @@ const minSamples = 5
 type comparisonPage struct {
 	name        string
 	systems     []string // nil: all
+	experiments []string
 	hasFeatures bool
 	inReadme    bool // the READMEs repeat its results
 }
 
 var (
-	brokersPage = comparisonPage{name: "brokers", hasFeatures: true}
-	javaPage    = comparisonPage{name: "java", systems: []string{rocketmq, refbroker}, inReadme: true}
+	brokersPage = comparisonPage{name: "brokers", experiments: []string{"everyday", "batches"}, hasFeatures: true}
+	javaPage    = comparisonPage{
+		name: "java", systems: []string{rocketmq, refbroker}, experiments: []string{"everyday", "single", "batches", "failover"}, inReadme: true,
+	}
 )
 
 func (p comparisonPage) dataFile() string { return "docs/" + p.name + ".json" }
@@ -45,6 +48,9 @@ func (p comparisonPage) selectEntrants(e experiment) []entrant {
 // update replaces whole experiments of the stored data, so that the runs of an experiment are always interleaved.
 func (p comparisonPage) update(stored *comparison, measured comparison) {
 	for name, bySystem := range measured.Results {
+		if !slices.Contains(p.experiments, name) {
+			continue
+		}
 		stored.Results[name] = maps.Clone(bySystem)
 		maps.DeleteFunc(stored.Results[name], func(system string, _ *series) bool { return !p.shows(system) })
 	}
@@ -60,8 +66,8 @@ func (p comparisonPage) generate(repository fs.FS, c comparison) (map[string]str
 		return nil, fmt.Errorf("%s has no results: run at least one experiment", p.dataFile())
 	}
 	parts := map[string]string{"summary": summarize(all), "circumstances": describeCircumstances(all)}
-	for _, e := range experiments {
-		parts[e.name] = "This experiment has not been measured with the present method.\n"
+	for _, name := range p.experiments {
+		parts[name] = "This experiment has not been measured with the present method.\n"
 	}
 	for _, o := range all {
 		parts[o.name] = o.table(p.inReadme).Markdown() + o.remarks()

@@ -2,6 +2,7 @@
 extends: clients.yaml
 description: each producer has one batch of 64 messages in flight
 producers: {a: {batch: 64}, b: {batch: 64}, c: {batch: 64}, d: {batch: 64}}
+consumers: {a: {pullBatch: 1024}, b: {pullBatch: 1024}, c: {pullBatch: 1024}, d: {pullBatch: 1024}}
 phases:
   warm-up:
     duration: 5s

@@ -12,4 +12,8 @@ consumers:          # pullBatch is also Kafka's number of records per poll, and 
   b: {topic: b, pullBatch: 256}
   c: {topic: c, pullBatch: 256}
   d: {topic: d, pullBatch: 256}
-broker: {maxTransferCountOnMessageInMemory: 256}    # RocketMQ's limit of a pull; the other systems ignore this
+broker:             # These are settings of RocketMQ and refbroker, which the other systems ignore.
+  maxTransferCountOnMessageInMemory: 1024       # A pull may return as much as Kafka's fetch of one partition, which is 1 MiB.
+  maxTransferBytesOnMessageInMemory: 1048576
+  waitTimeMillsInSendQueue: 3000                # No other system rejects a send because the send has waited for 200 ms.
+  osPageCacheBusyTimeOutMills: 3000
