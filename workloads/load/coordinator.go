@@ -124,6 +124,7 @@ func (co *coordinator) run(ctx context.Context) (r *results.Run, err error) {
 		co.end.stop(judge.Abort{})
 	})
 	co.awaitStop(ctx)
+	acting.Go(func() { co.collector.record(func(*accounting.Aggregator) {}) }) // the last sample of a phase that was cut short
 	co.stopGenerators()
 	co.collector.awaitFinalReports()
 	close(co.clientsClosed)

@@ -15,6 +15,8 @@ const (
 	// and consumers need slowBacklogTime to receive that many messages.
 	minSlowBacklog  = 10
 	slowBacklogTime = 500 * time.Millisecond
+	// maxLateSample is how long after the stop of a run its last sample may be taken. Later, the consumers are being closed.
+	maxLateSample = time.Millisecond
 )
 
 // backlogSample is the state after one round.
@@ -109,12 +111,13 @@ func (a *Aggregator) IsCatchingUp() bool { return a.backlogs.catchingUp }
 
 func (a *Aggregator) sampleBacklog() {
 	previous := a.backlogs.recent[len(a.backlogs.recent)-1]
-	if a.now > a.timeline.StoppedAt() || previous.at >= a.timeline.From(len(a.timeline.Phases)) {
+	stop := a.timeline.StoppedAt()
+	if a.now-maxLateSample > stop || previous.at >= min(stop, a.timeline.From(len(a.timeline.Phases))) {
 		return
 	}
 	l, pending := a.Ledger.Progress()
 	s := backlogSample{
-		phase: a.timeline.PhaseAt(a.now), at: a.now, acked: l.Acked, received: l.Received,
+		phase: a.timeline.PhaseAt(min(a.now, stop)), at: a.now, acked: l.Acked, received: l.Received,
 		backlog: a.backlog(), sending: pending.Sends, consumingSince: math.MaxInt64,
 		keptUp: previous.keptUp, pausedFor: a.now - previous.at,
 	}
