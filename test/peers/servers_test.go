@@ -45,7 +45,10 @@ var peers = []peer{
 	},
 	{
 		system: "rabbitmq", describe: amqp091.Describe, newDriver: amqp091.New, newAdmin: amqp091.NewAdmin, badSetting: "channel_max",
-		variants: map[string]map[string]string{"classic": {"queueType": "classic"}, "quorum": {"queueType": "quorum"}, "stream": {"queueType": "stream"}},
+		variants: map[string]map[string]string{
+			"classic": {"queueType": "classic"}, "quorum": {"queueType": "quorum"}, "stream": {"queueType": "stream"},
+			"fanout": {"exchange": "fanout", "ackInterval": "20ms"},
+		},
 		settings: func(string) map[string]string { // as in a profile with streams
 			return map[string]string{"message_interceptors.incoming.set_header_timestamp.overwrite": "true"}
 		},

@@ -149,7 +149,7 @@ func (a *admin) createTopic(s *session, topic string) error {
 	if err := s.declareBound(topic, a.queueArguments(0), alternate, ""); err != nil {
 		return err
 	}
-	return s.ExchangeDeclare(topic, amqp.ExchangeTopic, true, false, false, false, amqp.Table{"alternate-exchange": alternate})
+	return s.ExchangeDeclare(topic, a.exchange, true, false, false, false, amqp.Table{"alternate-exchange": alternate})
 }
 
 func (a *admin) DeleteTopic(ctx context.Context, topic string) error {

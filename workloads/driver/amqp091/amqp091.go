@@ -10,6 +10,9 @@
 //   - stream: the topic is one stream, which all groups read; see stream.go.
 //
 // SQL filters are applied in the client: RabbitMQ has them only for streams that are read over AMQP 1.0.
+//
+// Two more client options save work on the server. With exchange=fanout, a topic is a fanout exchange, and tags are filtered in the
+// client. With ackInterval, the members of a queue acknowledge in batches: after that time, or when half of the prefetch is used up.
 package amqp091
 
 import (
@@ -45,18 +48,29 @@ const (
 // client has the options that the driver and the Admin share.
 type client struct {
 	driver.Options
-	queueType string
+	queueType   string
+	exchange    string        // the type of a topic's exchange
+	ackInterval time.Duration // 0: each delivery is acknowledged at once
 }
 
-func newClient(o driver.Options) (client, error) {
-	c := client{o, cmp.Or(o.Client["queueType"], amqp.QueueTypeClassic)}
+const maxAckInterval = time.Minute
+
+func newClient(o driver.Options) (_ client, err error) {
+	c := client{Options: o, queueType: cmp.Or(o.Client["queueType"], amqp.QueueTypeClassic), exchange: cmp.Or(o.Client["exchange"], amqp.ExchangeTopic)}
 	for key := range o.Client {
-		if key != "queueType" && key != "vhost" {
-			return c, i18n.Errorf("the driver %s has no client option %q, only queueType and vhost", Name, key)
+		if !slices.Contains([]string{"queueType", "exchange", "ackInterval", "vhost"}, key) {
+			return c, i18n.Errorf("the driver %s has no client option %q, only queueType, exchange, ackInterval and vhost", Name, key)
 		}
 	}
 	if !slices.Contains([]string{amqp.QueueTypeClassic, amqp.QueueTypeQuorum, amqp.QueueTypeStream}, c.queueType) {
 		return c, i18n.Errorf("client option queueType: want classic, quorum or stream, not %q", c.queueType)
+	}
+	if c.exchange != amqp.ExchangeTopic && c.exchange != amqp.ExchangeFanout {
+		return c, i18n.Errorf("client option exchange: want topic or fanout, not %q", c.exchange)
+	}
+	interval := cmp.Or(o.Client["ackInterval"], "0s")
+	if c.ackInterval, err = time.ParseDuration(interval); err != nil || c.ackInterval < 0 || c.ackInterval > maxAckInterval {
+		return c, i18n.Errorf("client option ackInterval: want a duration from 0s to 1m, not %q", interval)
 	}
 	return c, nil
 }
@@ -70,7 +84,8 @@ func Describe(o driver.Options) (driver.Capabilities, error) {
 		Provider:    i18n.Sprintf("the driver %s with %s queues", Name, c.queueType),
 		Unsupported: c.unsupported,
 		InClient: func(f workloads.Feature) bool {
-			return f == workloads.SQLFilters || c.usesStreams() && (f == workloads.TagFilters || f == workloads.Redelivery)
+			return f == workloads.SQLFilters || f == workloads.TagFilters && c.exchange == amqp.ExchangeFanout ||
+				c.usesStreams() && (f == workloads.TagFilters || f == workloads.Redelivery)
 		},
 		CheckLimits: c.checkLimits, SingleQueue: true,
 	}, err

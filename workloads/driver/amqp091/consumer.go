@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -94,6 +95,7 @@ func consume(ch *amqp.Channel, queue string, prefetch int, args amqp.Table) (<-c
 func (m *member) consumeQueue(ctx context.Context, s *session) error {
 	defer s.abort()
 	serving, stop := context.WithCancel(ctx)
+	finish, stopAcks := m.startAcks(serving, s)
 	handlers := peer.StartHandlers(serving, &m.cfg, m.prefetch, func(d *amqp.Delivery) {
 		switch {
 		case !m.selects(d):
@@ -106,10 +108,11 @@ func (m *member) consumeQueue(ctx context.Context, s *session) error {
 				return
 			} else if err != nil {
 				m.d.Report(driver.OpSendBack, d.Reject(true))
+				m.d.Report(driver.OpAck, finish(d.DeliveryTag, false))
 				return
 			}
 		}
-		m.d.Report(driver.OpAck, d.Ack(false))
+		m.d.Report(driver.OpAck, finish(d.DeliveryTag, true))
 	})
 	d, err := s.receive(ctx)
 	for ; err == nil; d, err = s.receive(ctx) {
@@ -117,6 +120,7 @@ func (m *member) consumeQueue(ctx context.Context, s *session) error {
 	}
 	stop()
 	handlers.Stop()
+	stopAcks()
 	if ctx.Err() == nil {
 		return err
 	}
@@ -127,6 +131,35 @@ func (m *member) consumeQueue(ctx context.Context, s *session) error {
 		}
 	}
 	return s.close()
+}
+
+// startAcks returns a function like ackBatcher.finish for the deliveries of a session. After ctx and the handlers have
+// ended, stop acknowledges the remaining deliveries.
+func (m *member) startAcks(ctx context.Context, s *session) (finish func(tag uint64, needsAck bool) error, stop func()) {
+	if m.d.ackInterval == 0 {
+		return func(tag uint64, needsAck bool) error {
+			if !needsAck {
+				return nil
+			}
+			return s.Ack(tag, false)
+		}, func() {}
+	}
+	batcher := newAckBatcher(max(1, m.prefetch/2), s.Ack)
+	var flushing sync.WaitGroup
+	flushing.Go(func() {
+		for ticks := time.Tick(m.d.ackInterval); ; {
+			select {
+			case <-ticks:
+				m.d.Report(driver.OpAck, batcher.flush())
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return batcher.finish, func() {
+		flushing.Wait()
+		m.d.Report(driver.OpAck, batcher.flush())
+	}
 }
 
 // receive returns the next delivery, or why there will be none.
@@ -149,7 +182,7 @@ func (s *session) subscriptionError() error {
 	return i18n.Errorf("the server ended the subscription")
 }
 
-// selects applies the filters that the server lacks: SQL, and on streams also tags.
+// selects applies the filters that the server lacks: SQL, and on streams and fanout exchanges also tags.
 func (m *member) selects(d *amqp.Delivery) bool {
 	if m.selector == nil {
 		return m.tags == nil || slices.Contains(m.tags, d.RoutingKey)
