@@ -39,6 +39,8 @@ type Plan struct {
 	Limits     Limits
 	// Drill means that outages are expected, and that the user may end the load early without spoiling the run.
 	Drill bool `json:",omitempty"`
+	// SkipFaultProbes means that only the load shows the effect of an injected fault, and that no probes add to the load.
+	SkipFaultProbes bool `json:",omitempty"`
 
 	// Only a workload of the OpenMessaging Benchmark has the following.
 

@@ -426,6 +426,9 @@ func (s *subject) splitGap(before []string) bool {
 		return s.fail(before[0], i18n.Sprintf("%s needs a fault %s, and no phase has one", quote(s.text), quote(before[0])),
 			i18n.Sprintf("add one to the `events` of a phase, or leave out the threshold"))
 	}
+	if d.plan.SkipFaultProbes && (t.Metric == results.GapServer || t.Metric == results.GapRead) {
+		return s.fail(s.text, i18n.Sprintf("%s is measured by probes", quote(s.text)), i18n.Sprintf("remove `faultProbes: false`"))
+	}
 	t.Fault = before[0]
 	return true
 }

@@ -95,6 +95,7 @@ func (d *decoder) readWorkload(root *node) {
 	d.plan.Scale = o.quantity("scale", numbers, 1, 1e-6, 1e6)
 	d.plan.Intensity = o.quantity("intensity", numbers, 1, 1e-6, 1e6)
 	d.plan.Drill = o.flag("drill", false)
+	d.plan.SkipFaultProbes = !o.flag("faultProbes", true)
 	d.readBroker(o)
 	d.readTopics(o)
 	d.readProducers(o)

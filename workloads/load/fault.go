@@ -132,6 +132,9 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 		watch.Stop()
 	}
 	co.expectRedelivery(1)
+	if co.plan.SkipFaultProbes { // nothing else shows a failover that is too short to stall the clients
+		co.expectRedelivery(ledger.MaxEvents / 4)
+	}
 	resolved := *f
 	resolved.Target = target.Name
 	defer co.collector.excuseSendErrors(co.layout.MaxSendTimeout())()
@@ -287,7 +290,7 @@ func (co *coordinator) chooseTarget(ctx context.Context, f *faults.Fault) (failo
 func (co *coordinator) newFaultMonitor() *failover.Monitor {
 	c := failover.Config{
 		Now: co.clock.Now, Nodes: co.cfg.Nodes, Prober: co.admin.prober, ProbeTopic: co.layout.Name(probeTopic),
-		Readers: co.layout.Readers(), IsEmpty: func(g int) bool { return co.groups[g].size() == 0 },
+		Readers: co.layout.Readers(), IsEmpty: func(g int) bool { return co.groups[g].size() == 0 }, SkipProbes: co.plan.SkipFaultProbes,
 		OneWay: !slices.ContainsFunc(co.plan.Producers, func(p workloads.Producer) bool { return !p.OneWay }),
 	}
 	for _, t := range co.plan.Topics {

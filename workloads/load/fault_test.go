@@ -139,6 +139,31 @@ phases:
 	}
 }
 
+// With faultProbes: false, a target that could be probed gets no probes, and the gaps of its clients are still measured.
+func TestFaultProbesCanBeTurnedOff(t *testing.T) {
+	t.Parallel()
+	tg := newTarget()
+	pod := &deletedPod{fakeAdmin: fakeAdmin{t: tg}}
+	cfg := configOf(tg, parsePlan(t, `
+faultProbes: false
+producers: {a: {}}
+phases:
+  only: {duration: 4s, arrivals: 100/s, events: [{at: 1s, fault: {kill: broker-a-1}}]}
+`))
+	tg.plant, cfg.Faults = pod.plant, pod
+	cfg.Admin = struct {
+		*deletedPod
+		driver.Prober // nil, so that a probe panics
+	}{deletedPod: pod}
+	cfg.Nodes = func() []profiles.Node {
+		return []profiles.Node{{Name: "broker-a-1", Group: "broker-a", Address: "a:1", PID: 1}}
+	}
+	r := new(testFleet).run(t, cfg, nil)
+	if len(r.Faults) != 1 || r.Faults[0].Probed() || r.Faults[0].Gap[results.GapClient] < 700 {
+		t.Errorf("faults %+v, events %+v", r.Faults, r.Events)
+	}
+}
+
 // deletedPod is a fault that loses the last three messages, and makes the target unreachable for 700 ms. As the
 // target's admin client it reads back the others.
 type deletedPod struct {

@@ -35,6 +35,7 @@ type Config struct {
 	Nodes      func() []profiles.Node
 	Prober     driver.Prober // nil if the target cannot be probed
 	ProbeTopic string        // has one queue on each broker, and is used only by the prober
+	SkipProbes bool          // a watch observes only the load; Prober still serves the queries before a fault
 	Topics     []string      // of the load
 	Groups     []string
 	Readers    map[string][]int     // by topic: the groups that should receive all of its messages
@@ -76,7 +77,7 @@ type Watch struct {
 func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch {
 	seen := newObservations(at, at.Sub(w.cfg.Now()))
 	seen.master, seen.readers, seen.isEmpty, seen.oneWay = target.Master, w.cfg.Readers, w.cfg.IsEmpty, w.cfg.OneWay
-	seen.unprobed = w.cfg.Prober == nil || target.Broker == ""
+	seen.unprobed = w.cfg.Prober == nil || w.cfg.SkipProbes || target.Broker == ""
 	if target.Role == faults.Master || target.Role == faults.Slave || faults.SelectsAll(target.Name) {
 		seen.targetAddr = target.Address
 	}
