@@ -146,6 +146,9 @@ func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
 	if p := c.Plan; p != nil {
 		brokers.Value = formatNodes(l, p, 1)
 		brokers.Note = l.Sprintf("for %s: %d with %s headroom, plus one spare", locale.Rate(p.Target), p.Needed, locale.Percent(c.Inputs.Headroom))
+		if p.MaxBrokers > p.Brokers {
+			brokers.Note += l.Sprintf("; up to %d in all, because the runs varied", p.MaxBrokers)
+		}
 		if p.Needed > c.Brokers {
 			brokers.Note += l.Sprintf("; extrapolated from %s", l.Plural(int64(max(1, c.Brokers)), "broker"))
 		}
