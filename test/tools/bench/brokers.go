@@ -52,23 +52,32 @@ var (
 	}}
 )
 
-// The replicated systems. RocketMQ has three replicas, because one survivor could not store two copies. Its driver is wire,
-// which looks for the new master after a failed send, so that the outage does not depend on a client's timer.
+// More forms for the experiment everyday. Kafka's default linger trades
+// latency for CPU time, so Kafka takes part with and without it. RabbitMQ gets no routing to do, and acknowledgements at the interval
+// at which the consumers of Kafka and RocketMQ commit.
 var (
-	replicatedRocketMQ  = entrant{rocketmq, "java-controller", wire.Name, []string{javaVersion, "replicas=3"}}
-	replicatedRefbroker = entrant{refbroker, "go-controller", wire.Name, []string{"replicas=3"}}
+	lingeringKafka = entrant{name: "Kafka with linger", profile: "kafka-single", set: []string{"client.linger=5ms"}}
+	fanoutRabbitMQ = entrant{name: "RabbitMQ classic", profile: "rabbitmq-single", set: []string{"client.exchange=fanout", "client.ackInterval=1s"}}
+)
+
+// The replicated systems. They keep RocketMQ's default of minInSyncReplicas=1, because with 2 the outage would mostly be
+// the wait for a slave's next registration. Their driver is wire, which looks for the new master after a failed send, so that
+// the outage does not depend on a client's timer either.
+var (
+	replicatedRocketMQ  = entrant{rocketmq, "java-controller", wire.Name, []string{javaVersion}}
+	replicatedRefbroker = entrant{refbroker, "go-controller", wire.Name, nil}
 )
 
 // experiment is a workload in workloadDir, and the systems that can run it under equal terms.
 type experiment struct {
-	name       string // of the workload
-	title      string
-	panel      string // the title of its headline in the chart
-	situation  string // completes a sentence about a result
-	durability string
-	entrants   []entrant
-	columns    []column // the first one is the headline
-	expected   []string // codes of the verdict's notes that the page explains for all runs
+	name      string // of the workload
+	title     string
+	panel     string   // the title of its headline in the chart
+	situation string   // completes a sentence about a result
+	set       []string // as for --set
+	entrants  []entrant
+	columns   []column // the first one is the headline
+	expected  []string // codes of the verdict's notes that the page explains for all runs
 }
 
 // column is a metric that the pages show.
@@ -88,17 +97,18 @@ var (
 		{"steady.send.rate", "acknowledged rate", results.Higher, locale.Rate},
 		cpuColumn,
 	}
+	inMemory    = []string{"durability=memory"}
 	atFullSpeed = []string{"machine.saturated", "phase.closedLoop", "phase.backlog"}
 )
 
 var experiments = []experiment{
 	{
-		name:       "everyday",
-		title:      "1,000 messages a second",
-		panel:      "CPU time per message at 1,000/s",
-		situation:  "at 1,000 messages a second",
-		durability: "memory",
-		entrants:   []entrant{singleRocketMQ, singleRefbroker, singleKafka, singleRabbitMQ, singleArtemis, singleActiveMQ},
+		name:      "everyday",
+		title:     "1,000 messages a second",
+		panel:     "CPU time per message at 1,000/s",
+		situation: "at 1,000 messages a second",
+		set:       inMemory,
+		entrants:  []entrant{singleRocketMQ, singleRefbroker, singleKafka, lingeringKafka, fanoutRabbitMQ, singleArtemis},
 		columns: []column{
 			cpuColumn,
 			{"steady.send.p50", "send p50", results.Lower, locale.Micros[float64]},
@@ -106,30 +116,29 @@ var experiments = []experiment{
 			{"steady.receive.p99", "end-to-end p99", results.Lower, locale.Micros[float64]},
 		},
 	}, {
-		name:       "single",
-		title:      "Single messages at full speed",
-		panel:      "Delivered rate, single messages",
-		situation:  "with single messages at full speed",
-		durability: "memory",
-		entrants:   []entrant{singleRocketMQ, singleRefbroker},
-		columns:    throughputColumns,
-		expected:   atFullSpeed,
+		name:      "single",
+		title:     "Single messages at full speed",
+		panel:     "Delivered rate, single messages",
+		situation: "with single messages at full speed",
+		set:       inMemory,
+		entrants:  []entrant{singleRocketMQ, singleRefbroker},
+		columns:   throughputColumns,
+		expected:  atFullSpeed,
 	}, {
-		name:       "batches",
-		title:      "Batches at full speed",
-		panel:      "Delivered rate, batches",
-		situation:  "with batches at full speed",
-		durability: "memory",
-		entrants:   []entrant{singleRocketMQ, singleRefbroker, singleKafka},
-		columns:    throughputColumns,
-		expected:   atFullSpeed,
+		name:      "batches",
+		title:     "Batches at full speed",
+		panel:     "Delivered rate, batches",
+		situation: "with batches at full speed",
+		set:       inMemory,
+		entrants:  []entrant{singleRocketMQ, singleRefbroker, singleKafka},
+		columns:   throughputColumns,
+		expected:  atFullSpeed,
 	}, {
-		name:       "failover",
-		title:      "A master is killed",
-		panel:      "Outage for producers",
-		situation:  "after a master is killed",
-		durability: "replicated",
-		entrants:   []entrant{replicatedRocketMQ, replicatedRefbroker},
+		name:      "failover",
+		title:     "A master is killed",
+		panel:     "Outage for producers",
+		situation: "after a master is killed",
+		entrants:  []entrant{replicatedRocketMQ, replicatedRefbroker},
 		columns: []column{
 			{"kill.client", "outage for producers", results.Lower, locale.Micros[float64]},
 			{"kill.consume", "outage for consumers", results.Lower, locale.Micros[float64]},
@@ -278,7 +287,7 @@ func (j *comparisonJob) runRound(ctx context.Context, e experiment, entrants []e
 	for _, en := range entrants {
 		o := j.options
 		o.Workload, o.Profile, o.Driver = filepath.Join(workloadDir, e.name+".yaml"), en.profile, en.driver
-		o.Set = append([]string{"durability=" + e.durability, "length=" + j.length.String(), "seed=" + strconv.Itoa(round)}, en.set...)
+		o.Set = slices.Concat(e.set, []string{"length=" + j.length.String(), "seed=" + strconv.Itoa(round)}, en.set)
 		o.Out = filepath.Join(j.dir, e.name, en.dirName(), strconv.Itoa(round))
 		job, err := runner.Prepare(o)
 		if err != nil {

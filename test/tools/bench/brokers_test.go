@@ -43,7 +43,7 @@ func TestExperimentsAreValid(t *testing.T) {
 		for _, en := range e.entrants {
 			_, err := runner.Prepare(runner.Options{
 				Workload: filepath.Join("workloads", e.name+".yaml"), Profile: en.profile, Driver: en.driver,
-				Set: append([]string{"durability=" + e.durability}, en.set...), NodeSchema: cli.Schema{}, Notice: func(i18n.Message) {},
+				Set: slices.Concat(e.set, en.set), NodeSchema: cli.Schema{}, Notice: func(i18n.Message) {},
 			})
 			if err != nil {
 				t.Errorf("%s on %s: %v", e.name, en.name, err)

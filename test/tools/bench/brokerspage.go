@@ -300,11 +300,11 @@ type readmeWords struct {
 var (
 	englishReadme = readmeWords{[]string{"load", "RocketMQ", "refbroker", "ratio (95% confidence interval)"}, map[string]string{
 		"everyday": "1,000 messages a second: CPU time per message", "single": "single messages at full speed: delivered rate",
-		"batches": "batches of 64 at full speed: delivered rate", "failover": "a master is killed at 200 messages a second: outage for producers",
+		"batches": "batches of 64 at full speed: delivered rate", "failover": "a master is killed at 100 messages a second: outage for producers",
 	}}
 	chineseReadme = readmeWords{[]string{"负载", "RocketMQ", "refbroker", "比值（95% 置信区间）"}, map[string]string{
 		"everyday": "每秒 1,000 条：每条消息的 CPU 时间", "single": "单条全速发送：投递速率",
-		"batches": "每批 64 条全速发送：投递速率", "failover": "每秒 200 条时杀掉 Master：生产者的中断时间",
+		"batches": "每批 64 条全速发送：投递速率", "failover": "每秒 100 条时杀掉 Master：生产者的中断时间",
 	}}
 )
 
