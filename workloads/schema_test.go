@@ -120,7 +120,7 @@ var beyondSchema = []string{
 	"too many queues", "too many queues for the clients", "a topic that a count has too",
 	"the members of a broadcast group stay", "samples of groups and windows", "windows of what is on its way", "figures of what is not there", "a variable that is no rate", "more pieces than fit",
 	"thresholds on times that are measured elsewhere", "counts that cannot be reached", "too many queues", "too many queues for the clients", "a topic that a count has too",
-	"gaps of faults", "gaps of faults that are not there", "a producer without a priority",
+	"gaps that need probes", "gaps of faults", "gaps of faults that are not there", "a producer without a priority",
 	"batches by time of ordered messages", "one-way transactions", "one-way sends in a closed loop", "the latency of one-way sends",
 	"thresholds that need producers", "failing the messages of others", "gaps in a run with producers",
 }

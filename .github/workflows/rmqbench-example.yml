@@ -33,7 +33,7 @@ jobs:
       # the gate decides about the series as a whole.
       - run: |
           git worktree add --detach old origin/main
-          measure() { bin/rmqbench run flashsale.yaml --set scale=0.2 --driver wire --profile "$1" --out "$2" --quiet || [ $? -ge 98 ]; }
+          measure() { bin/rmqbench run flashsale.yaml --set scale=0.2 --driver wire --profile "$1" --out "$2" --quiet || [ $? = 98 -o $? = 99 ]; }
           for i in 1 3 5 7 9; do
             measure "old/$SETTINGS" "before/$i"
             measure "$SETTINGS" "now/$i"

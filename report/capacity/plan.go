@@ -116,7 +116,7 @@ func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 		s.Lead = []string{l.Sprintf("Averages over the phase, in the run at the highest rate. No rate failed.")}
 	}
 	if c.NodeCores == 0 {
-		s.Caveats = []string{l.Sprintf("The nodes are not on this machine, so their CPUs and disks could not be monitored.")}
+		s.Caveats = []string{l.Sprintf("The search did not start the nodes, so it could not monitor their CPUs and disks.")}
 	}
 	return s.With(t)
 }
@@ -143,7 +143,7 @@ func planSection(l locale.Language, c *results.Capacity) *doc.Section {
 	if m := c.PlanStep(); m != nil && m.Use.BodyBytes > 0 {
 		size = l.Sprintf("messages of %s", locale.Bytes(int64(m.Use.BodyBytes)))
 	}
-	s.Caveats = []string{l.Sprintf("For %s, a replication factor of %d, and machines like this one. What is assumed was extrapolated, not measured.",
+	s.Caveats = []string{l.Sprintf("The plan is for %s, a replication factor of %d, and machines like this one. Its assumptions were not measured.",
 		size, max(1, c.Replicas))}
 	if p.UpperBound {
 		s.Caveats = append(s.Caveats, l.Sprintf("The limit of the brokers was not reached, so fewer may suffice. Each of them would then need more disk and memory."))
