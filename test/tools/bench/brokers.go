@@ -52,9 +52,8 @@ var (
 	}}
 )
 
-// More forms for the experiment everyday. Kafka's default linger trades
-// latency for CPU time, so Kafka takes part with and without it. RabbitMQ gets no routing to do, and acknowledgements at the interval
-// at which the consumers of Kafka and RocketMQ commit.
+// More forms for the experiment everyday. Kafka's default linger trades latency for CPU time, so Kafka takes part with and without
+// it. RabbitMQ gets no routing to do, and acknowledgements at the interval at which the consumers of Kafka and RocketMQ commit.
 var (
 	lingeringKafka = entrant{name: "Kafka with linger", profile: "kafka-single", set: []string{"client.linger=5ms"}}
 	fanoutRabbitMQ = entrant{name: "RabbitMQ classic", profile: "rabbitmq-single", set: []string{"client.exchange=fanout", "client.ackInterval=1s"}}
