@@ -7,28 +7,68 @@ import (
 	"rmqbench/results/i18n"
 )
 
-// Result is the verdict on a run in one word, which covers both the validity of the measurement and the thresholds.
-// Each Result has its own exit code, and is the same word in every format and language.
+// Result is the verdict on a run in one word. Each Result has its own exit code, and is the same word in every format and
+// language. docs/concepts/verdicts.md has the rules.
 type Result string
 
-// The results.
+// The results, from the best to the worst.
 const (
-	ResultPass       Result = "PASS"       // valid, and no threshold failed; see also Run.Violations
-	ResultFail       Result = "FAIL"       // see Run.MissedThresholds
-	ResultInvalid    Result = "INVALID"    // the measurement itself failed
-	ResultIncomplete Result = "INCOMPLETE" // the run did not finish
+	ResultPass         Result = "PASS"         // every check is proven
+	ResultInconclusive Result = "INCONCLUSIVE" // no check is refuted, but the run could not prove all of them
+	ResultInvalid      Result = "INVALID"      // the generator disturbed the measurement
+	ResultIncomplete   Result = "INCOMPLETE"   // the run did not finish
+	ResultFail         Result = "FAIL"         // a check is refuted; see Run.MissedThresholds
 )
 
-// Result returns the verdict on the run. Where several apply, INCOMPLETE ranks above FAIL, and FAIL above INVALID.
-// A run that a threshold stopped has the status Incomplete, but its result is FAIL.
+var resultOrder = []Result{ResultPass, ResultInconclusive, ResultInvalid, ResultIncomplete, ResultFail}
+
+// WorseThan reports whether r is worse than other. FAIL is the worst result, so that nothing hides a proven failure.
+func (r Result) WorseThan(other Result) bool {
+	return slices.Index(resultOrder, r) > slices.Index(resultOrder, other)
+}
+
+// Worst returns the verdict on several runs together, or PASS for none.
+func Worst(all ...Result) Result {
+	worst := ResultPass
+	for _, r := range all {
+		if r.WorseThan(worst) {
+			worst = r
+		}
+	}
+	return worst
+}
+
+// State is what a run has shown about a check.
+type State string
+
+// The states of a check.
+const (
+	Proven  State = "proven"
+	Refuted State = "refuted"
+	Unknown State = "unknown"
+)
+
+// Party is whose fault a failure is.
+type Party string
+
+// The parties.
+const (
+	PartyTarget    Party = "target"    // the cluster, and the network to it
+	PartyClient    Party = "client"    // the client library, or the application that the workload simulates
+	PartyGenerator Party = "generator" // rmqbench and its machine
+)
+
+// Result names the worst of what the judge has recorded in the run's thresholds and status. It has no rule of its own.
 func (r *Run) Result() Result {
 	switch {
-	case r.Verdict.Status == Incomplete && !r.AbortedByThreshold():
-		return ResultIncomplete
 	case len(r.MissedThresholds()) > 0:
 		return ResultFail
+	case r.Verdict.Status == Incomplete:
+		return ResultIncomplete
 	case r.Verdict.Status == Invalid:
 		return ResultInvalid
+	case len(r.UnknownThresholds()) > 0:
+		return ResultInconclusive
 	}
 	return ResultPass
 }
@@ -38,12 +78,16 @@ func (r *Run) AbortedByThreshold() bool {
 	return slices.ContainsFunc(r.Thresholds, func(t Threshold) bool { return t.Aborted })
 }
 
-// MissedThresholds returns the thresholds that failed. An invalid run can miss only thresholds on ledger counts,
-// because a lost message is not noise.
+// MissedThresholds returns the refuted thresholds, except those that only the generator is to blame for.
 func (r *Run) MissedThresholds() []Threshold {
 	return slices.DeleteFunc(slices.Clone(r.Thresholds), func(t Threshold) bool {
-		return t.Passed || !r.IsConclusive(t)
+		return t.State() != Refuted || t.Blame == PartyGenerator
 	})
+}
+
+// UnknownThresholds returns the thresholds that the run could neither prove nor refute.
+func (r *Run) UnknownThresholds() []Threshold {
+	return slices.DeleteFunc(slices.Clone(r.Thresholds), func(t Threshold) bool { return t.State() != Unknown })
 }
 
 // ViolationCounts names the counts of the ledger that are 0 if the target works correctly.

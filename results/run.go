@@ -166,10 +166,12 @@ func (s Status) WorseThan(other Status) bool {
 	return max(0, slices.Index(order, s)) > max(0, slices.Index(order, other))
 }
 
-// Verdict is the judgement on the measurement itself, not on the target.
+// Verdict is the judgement on a run, together with Run.Thresholds. Only package workloads/judge sets them.
 type Verdict struct {
 	// Result also covers the thresholds. Encode derives Result for other programs; Go code should use Run.Result.
 	Result Result `json:"result,omitempty"`
+	// SendsOnly means that the run had no consumers and could not read, so the verdict says nothing about delivery.
+	SendsOnly bool `json:"sendsOnly,omitempty"`
 
 	Status      Status         `json:"status"`
 	Reasons     []string       `json:"reasons"`               // English sentences; see AddReasons and Messages
@@ -189,12 +191,27 @@ type Threshold struct {
 	Expression string        `json:"expression"`           // as written, "rush.send.p99 <= 50ms"
 	Actual     string        `json:"actual"`               // with its unit; "no samples" when there were none
 	ActualCode *i18n.Message `json:"actualCode,omitempty"` // if Actual is more than a number
-	Passed     bool          `json:"passed"`
-	// Open means that the threshold did not pass, but possibly only because messages were unconsumed or data was
-	// unknown when the run ended.
-	Open    bool `json:"open,omitempty"`
+	// Passed means that the threshold is proven, and Open that it is unknown. With neither, the threshold is refuted.
+	Passed bool `json:"passed"`
+	Open   bool `json:"open,omitempty"`
+	// Blame says whose fault a refuted threshold is: target, client or generator.
+	Blame Party `json:"blame,omitempty"`
+	// Advice is the one step that would settle an unknown threshold. It is absent if the run is not valid.
+	Advice i18n.Message `json:"advice,omitzero"`
+
 	Default bool `json:"default,omitempty"` // a default check, which the workload did not write
 	Aborted bool `json:"aborted,omitempty"` // the failure stopped the run; Actual is the value at that time
+}
+
+// State returns what the run has shown about the threshold.
+func (t Threshold) State() State {
+	switch {
+	case t.Passed:
+		return Proven
+	case t.Open:
+		return Unknown
+	}
+	return Refuted
 }
 
 // IsSkipped reports whether t is a default check that the run could not evaluate completely. Such a check neither

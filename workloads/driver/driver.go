@@ -81,6 +81,25 @@ func TxActionNamed(name string) TxAction { return TxAction(max(0, slices.Index(t
 // Property is a user property of a message.
 type Property struct{ Name, Value string }
 
+// Properties gives access to the user properties of a received message.
+type Properties interface {
+	// Lookup returns the value of a property, and whether the message has it. It does not allocate.
+	Lookup(name string) (value string, ok bool)
+}
+
+// PropertyList implements Properties.
+type PropertyList []Property
+
+// Lookup returns the value of the first property with a name.
+func (l PropertyList) Lookup(name string) (value string, ok bool) {
+	for _, p := range l {
+		if p.Name == name {
+			return p.Value, true
+		}
+	}
+	return "", false
+}
+
 // IdentityProperty is the user property that has the identity of a message whose body does not.
 const IdentityProperty = workloads.IdentityProperty
 
@@ -253,6 +272,8 @@ type Received struct {
 	Identity string    // the value of IdentityProperty, or ""
 	Attempt  int       // deliveries before this one, as the broker counts (reconsumeTimes)
 	Priority uint8     // as the message was delivered; 0 if it has none
+	// Properties is valid only during the call. It may be nil if the message has no user properties.
+	Properties Properties
 	// Retry means that the message came through the group's retry topic, to which Broker, Queue and Offset then refer.
 	Retry bool
 	Fetch Fetch
