@@ -43,7 +43,7 @@ func (b *balance) checkLedger(l *Ledger) {
 	if n := l.Acked + l.Failed + l.Unknown + l.RolledBack; n != l.Sent {
 		b.report(i18n.Coded("imbalance.sent", "the ledger has %d sent messages, but %d outcomes", l.Sent, n))
 	}
-	sums, totals := map[string]int64{}, l.counts()
+	sums, totals := map[string]int64{KindLost: l.LostUnsubscribed}, l.counts()
 	for _, g := range l.Groups {
 		if in, out := g.Expected+g.Unacknowledged+g.Unretried, g.Received+g.Lost+g.Left+g.Skipped; g.Expected >= 0 && in != out {
 			b.report(i18n.Coded("imbalance.group",

@@ -21,16 +21,14 @@ func Encode(run *Run) ([]byte, error) {
 	return append(body, '\n'), nil
 }
 
-// normalize returns run in the form of the schema: storable, with its derived fields, and incomplete until it is
-// finished.
+// normalize returns run in the form of the schema: storable, with its derived fields, and incomplete until it
+// has a verdict.
 func normalize(run Run) Run {
 	run.Schema = Schema
-	if run.Finished.IsZero() {
-		run.Verdict.Status = Incomplete
-		if len(run.Verdict.Reasons) == 0 {
-			run.Verdict.AddReasons(i18n.Coded("run.unfinished", "the run did not finish: rmqbench was killed, or is still running; "+
-				"the results up to then are kept; run it again for a complete result"))
-		}
+	if run.Verdict.Status == "" {
+		run.Verdict = Verdict{Status: Incomplete}
+		run.Verdict.AddReasons(i18n.Coded("run.unfinished", "the run did not finish: rmqbench was killed, or is still running; "+
+			"the results up to then are kept; run it again for a complete result"))
 	}
 	run.Verdict.Result, run.Ledger.NotChecked = run.Result(), run.uncheckedCounts()
 	return storable(run)

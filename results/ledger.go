@@ -196,7 +196,7 @@ type Ledger struct {
 	Failed     int64       `json:"failed"`  // the broker responded with an error, or the message could not be sent
 	Unknown    int64       `json:"unknown"` // no response: the message may or may not have been stored
 	Received   int64       `json:"received"`
-	Lost       int64       `json:"lost"`       // acknowledged, but never received by a group that should have received it
+	Lost       int64       `json:"lost"`       // acknowledged, and proven never to reach a group that subscribes to it
 	Duplicated int64       `json:"duplicated"` // received again by the same group
 	OutOfOrder int64       `json:"outOfOrder"` // per key, where the workload asks for order
 	Corrupt    int64       `json:"corrupt"`    // body is not what was sent
@@ -220,11 +220,17 @@ type Ledger struct {
 	UnknownReceived int64 `json:"unknownReceived"` // the part of Unknown that some group received, and so was stored
 	FailedReceived  int64 `json:"failedReceived"`  // of Failed, received by some group
 
-	// Left counts the acknowledged messages that their group had not reached when the run ended. Whether these messages
-	// are lost is unknown.
+	// Left counts the acknowledged messages that their group had not received when the run ended, without evidence that
+	// they are lost.
 	Left int64 `json:"left"`
-	// Unchecked counts the acknowledged messages that no consumer group subscribed to, by topic or by filter.
+	// LeftAsPlanned is the part of Left that is known to be safe: the plan kept the group from consuming, and the
+	// read-back has found the messages.
+	LeftAsPlanned int64 `json:"leftAsPlanned,omitempty"`
+	// Unchecked counts the acknowledged messages that no consumer group subscribed to, by topic or by filter, and that
+	// were not read back either.
 	Unchecked int64 `json:"unchecked,omitempty"`
+	// LostUnsubscribed is the part of Lost that no consumer group subscribed to, and that the read-back has proven gone.
+	LostUnsubscribed int64 `json:"lostUnsubscribed,omitempty"`
 	// NotReached counts the messages that a rewind should replay, but that the group had not reached again when the run
 	// ended.
 	NotReached int64 `json:"notReached"`
@@ -260,6 +266,8 @@ type GroupLedger struct {
 	Left        int64  `json:"left"`
 	NotReached  int64  `json:"notReached"`
 	Unordered   bool   `json:"unordered,omitempty"` // the order of the group's messages was not checked
+
+	LeftAsPlanned int64 `json:"leftAsPlanned,omitempty"` // the part of Left that is known to be safe; see Ledger
 
 	// The following fields make the counts add up: Expected + Unacknowledged + Unretried = Received + Lost + Left +
 	// Skipped.
@@ -301,7 +309,7 @@ func (g *GroupLedger) counts() map[string]int64 {
 	return map[string]int64{
 		"received": g.Received, "lost": g.Lost, "duplicated": g.Duplicated, "outOfOrder": g.OutOfOrder, "retried": g.Retried,
 		"replayed": g.Replayed, "redelivered": g.Redelivered, "notReplayed": g.NotReplayed, "dead": g.Dead, "left": g.Left,
-		"notReached": g.NotReached, "copies": g.Copies,
+		"notReached": g.NotReached, "copies": g.Copies, "leftAsPlanned": g.LeftAsPlanned,
 	}
 }
 
@@ -313,7 +321,7 @@ func (l *Ledger) counts() map[string]int64 {
 		"retried": l.Retried, "replayed": l.Replayed, "redelivered": l.Redelivered, "notReplayed": l.NotReplayed,
 		"dead": l.Dead, "early": l.Early, "rolledBack": l.RolledBack, "visible": l.Visible,
 		"unknownReceived": l.UnknownReceived, "failedReceived": l.FailedReceived, "left": l.Left, "notReached": l.NotReached,
-		"resent": l.Resent, "copies": l.Copies, "unchecked": l.Unchecked,
+		"resent": l.Resent, "copies": l.Copies, "unchecked": l.Unchecked, "leftAsPlanned": l.LeftAsPlanned,
 	}
 }
 
@@ -362,9 +370,6 @@ func (r *Run) Coverage(group, metric string) Coverage {
 	l := &r.Ledger
 	count := func(name string) int64 { n, _ := l.Value(group, name); return n }
 	groups := slices.DeleteFunc(slices.Clone(l.Groups), func(g GroupLedger) bool { return group != "" && g.Name != group })
-	all := func(f func(GroupLedger) bool) bool {
-		return len(groups) > 0 && !slices.ContainsFunc(groups, func(g GroupLedger) bool { return !f(g) })
-	}
 	switch {
 	case l.ConsumesOnly && (!slices.Contains(ConsumerOnlyCounts, metric) || metric == KindCorrupt && l.Identified+l.Corrupt == 0):
 		return NotChecked
@@ -379,22 +384,15 @@ func (r *Run) Coverage(group, metric string) Coverage {
 		return Checked
 	case count(metric) > 0:
 		return Checked
+	case metric == KindLost:
+		return r.lossCoverage(group, groups)
 	case !r.HasConsumers():
 		return NotChecked
 	}
 	applied := count("received") > 0
 	switch metric {
-	case "received", "foreign", "left", "notReached":
+	case "received", "foreign", "left", "leftAsPlanned", "notReached":
 		applied = true
-	case "lost":
-		if count("left") > 0 || slices.ContainsFunc(groups, func(g GroupLedger) bool { return g.Expected < 0 }) {
-			return NotKnown
-		}
-		// A group may receive messages whose sends failed, but only acknowledged messages can be lost.
-		applied = (applied || count("dead") > 0) && !all(func(g GroupLedger) bool { return g.Expected == 0 })
-		if applied && count("unchecked") > 0 {
-			return NotKnown
-		}
 	case "notReplayed":
 		if count("notReached") > 0 {
 			return NotKnown
@@ -411,6 +409,31 @@ func (r *Run) Coverage(group, metric string) Coverage {
 		return NotChecked
 	}
 	return Checked
+}
+
+// lossCoverage is Coverage for lost messages, if there are none. groups are those that group stands for.
+func (r *Run) lossCoverage(group string, groups []GroupLedger) Coverage {
+	hasUnknownTotal := func(g GroupLedger) bool { return g.Expected < 0 }
+	expectsMessages := func(g GroupLedger) bool { return g.Expected != 0 }
+	switch {
+	case r.Verdict.SendsOnly, r.Ledger.Acked == 0:
+		return NotChecked
+	case group != "" && !slices.ContainsFunc(groups, expectsMessages):
+		return NotChecked
+	case r.Ledger.Unaccounted(group) > 0, slices.ContainsFunc(groups, hasUnknownTotal):
+		return NotKnown
+	}
+	return Checked
+}
+
+// Unaccounted returns how many acknowledged messages are neither known to be safe nor known to be lost, for one consumer
+// group or for the whole run ("").
+func (l *Ledger) Unaccounted(group string) int64 {
+	count := func(name string) int64 {
+		n, _ := l.Value(group, name)
+		return n
+	}
+	return count("left") - count("leftAsPlanned") + count("unchecked")
 }
 
 // CannotTellEarly reports whether the run cannot detect early deliveries, because it does not know when delayed

@@ -67,6 +67,8 @@ var MetricTable = []MetricDef{
 	{"outage.consumers.total", "us", Lower, "Total outage for consumers", NeedsConsumers | OnRequest | AtEnd,
 		ofOutages(Consumers, OutageTotals.total)},
 
+	{MetricFailedEvents, "", Lower, "Events that the target failed", OnRequest | AtEnd, accessor{OfRun, source.failedEvents}},
+
 	{"nodes.cpuPerMessage", "us", Lower, "CPU of the nodes per message", Gated | AtEnd, accessor{OfRun, source.nodesCPU}},
 	{"nodes.peakAnonBytes", "bytes", Lower, "Peak anonymous RSS of the nodes", Gated | AtEnd, accessor{OfRun, source.nodesMemory}},
 	{"replication.p50", "bytes", Lower, "Replication lag p50", Gated | AtEnd,

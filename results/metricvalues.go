@@ -74,7 +74,11 @@ func ofOutages(clients string, of func(OutageTotals) float64) accessor {
 }
 
 func (s source) unrecovered() (float64, bool) {
-	return float64(len(s.Run.UnrecoveredBrokers())), len(s.Run.OutageTotals) > 0
+	return float64(len(s.Run.Unrecovered)), s.Run.Unrecovered != nil
+}
+
+func (s source) failedEvents() (float64, bool) {
+	return float64(len(s.Run.FailedEvents())), len(s.Run.Events) > 0
 }
 
 func (t OutageTotals) count() float64   { return float64(t.Count) }

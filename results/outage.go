@@ -84,18 +84,8 @@ func (r *Run) FaultOf(o Outage) *Fault {
 	return &r.Faults[*o.Fault]
 }
 
-// MetricUnrecovered is the name of the metric that counts Run.UnrecoveredBrokers.
+// MetricUnrecovered is the name of the metric that counts Run.Unrecovered.
 const MetricUnrecovered = "outage.unrecovered"
-
-// UnrecoveredBrokers names the brokers that were still not serving producers or consumers when the run ended.
-func (r *Run) UnrecoveredBrokers() (names []string) {
-	for _, o := range r.Outages {
-		if name := o.BrokerName().Text; o.Unrecovered && !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
-	return names
-}
 
 // CountMissing returns how many acknowledged messages were missing after faults and outages.
 func (r *Run) CountMissing() (n int64) {

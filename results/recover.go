@@ -30,7 +30,6 @@ func (r *Record) recoverPhases() {
 	if n := len(r.Points); n > 0 {
 		r.Run.Finished = r.Run.Started.Add(millis(r.Points[n-1].EndMillis))
 	}
-	r.Run.Verdict.Status = Incomplete
 }
 
 // setPhases fills in the times and counts of the phases from the sums of the timeline.

@@ -45,6 +45,10 @@ type Run struct {
 	// measured.
 	OutageTotals map[string]OutageTotals `json:"outageTotals,omitempty"`
 
+	// Unrecovered names the brokers and nodes that did not serve when the run ended, although the plan did not leave them
+	// down. It is empty if all of them served, and absent if that is not known.
+	Unrecovered []string `json:"unrecovered,omitzero"`
+
 	Diagnosis Diagnosis `json:"diagnosis,omitzero"`
 
 	Events      []Event      `json:"events"`                // what the workload did besides sending, with the results
@@ -107,10 +111,9 @@ func (w *Workload) identity() BaselineWorkload {
 
 // UnknownTiming lists why a run cannot tell when messages are due, or how many messages are due.
 type UnknownTiming struct {
-	DelayLevels      bool `json:"delayLevels,omitempty"`      // delayed messages have no lateness, and are never early or lost
-	TransactionCheck bool `json:"transactionCheck,omitempty"` // a half message that needs a check is never lost
-	Clock            bool `json:"clock,omitempty"`            // lateness includes the offset of the brokers' clocks, and no message is early
-	Backlog          bool `json:"backlog,omitempty"`          // a run without producers could not read where the queues end
+	DelayLevels bool `json:"delayLevels,omitempty"` // delayed messages have no lateness, and are never early
+	Clock       bool `json:"clock,omitempty"`       // lateness includes the offset of the brokers' clocks, and no message is early
+	Backlog     bool `json:"backlog,omitempty"`     // a run without producers could not read where the queues end
 }
 
 // Profile identifies the target of a run and its effective settings.
@@ -331,6 +334,15 @@ type Event struct {
 	Failed     bool          `json:"failed"`
 
 	Rewind *Rewind `json:"rewind,omitempty"`
+}
+
+// MetricFailedEvents is the name of the metric that counts Run.FailedEvents.
+const MetricFailedEvents = "events.failed"
+
+// FailedEvents returns the events on consumer groups that failed, such as a rewind that a broker rejected. A fault that
+// could not be injected is not among them, because that is no failure of the target.
+func (r *Run) FailedEvents() []Event {
+	return slices.DeleteFunc(slices.Clone(r.Events), func(e Event) bool { return !e.Failed || e.Group == "" })
 }
 
 // Rewind says how the rewind of a group went.

@@ -44,7 +44,7 @@ type Plan struct {
 
 	// Only a workload of the OpenMessaging Benchmark has the following.
 
-	Notes      []i18n.Message `json:"-"` // where it is not followed to the letter; they are also comments in Text
+	Notes      []i18n.Message `json:"-"` // where it is not followed to the letter, or may not mean what its author thinks
 	SearchFrom string         `json:"-"` // if it has no rate: the --set that gives a capacity search its first one
 }
 
@@ -351,16 +351,17 @@ type Threshold struct {
 	Unit   string        // "us", "/s", "B/s", "ratio" or ""
 	Window time.Duration // > 0: the condition has to hold in each window of this length
 
-	ServiceTime    bool          `json:",omitempty"` // the latency is measured from the call, not from the intended time
-	Default        bool          `json:",omitempty"` // a default check, which the workload did not write
-	AbortOnFail    bool          `json:",omitempty"` // the run stops as soon as its results so far miss the threshold
-	DelayAbortEval time.Duration `json:",omitempty"` // time of the run before which AbortOnFail does not stop it
+	ServiceTime     bool          `json:",omitempty"` // the latency is measured from the call, not from the intended time
+	Default         bool          `json:",omitempty"` // a default check, which the workload did not write
+	ReplacesDefault bool          `json:",omitempty"` // the default check on the metric does not apply to what the threshold covers
+	AbortOnFail     bool          `json:",omitempty"` // the run stops as soon as its results so far miss the threshold
+	DelayAbortEval  time.Duration `json:",omitempty"` // time of the run before which AbortOnFail does not stop it
 }
 
 // Limits say when a run is valid as a measurement, and how often it is recorded.
 type Limits struct {
 	LatenessP99 time.Duration // generator lateness above which the run is invalid
-	DropShare   float64       // share of dropped arrivals above which the run is invalid
+	DropShare   float64       // share of the arrivals that a late generator may drop before the run is invalid
 	Interval    time.Duration // time between points of the timeline and of the histogram logs
 
 	// AbortAfter is how long most sends may fail before the run stops. 0 means for ever, and nil the target's default.

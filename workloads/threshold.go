@@ -83,7 +83,7 @@ func (d *decoder) readThresholdList(a thresholdList) {
 		path := fmt.Sprintf("%s.%d", a.path, i)
 		o := d.newObject(item, path, i18n.None)
 		if item.Kind == mapNode {
-			o = d.object(item, path, i18n.Sprintf("a threshold"), "abortingThreshold")
+			o = d.object(item, path, i18n.Sprintf("a threshold"), "thresholdWithOptions")
 			if item = o.required("threshold", i18n.Sprintf("for example `- {threshold: lost == 0, abortOnFail: true}`")); item == nil {
 				continue
 			}
@@ -98,6 +98,7 @@ func (d *decoder) readThresholdList(a thresholdList) {
 		}
 		if t, ok := d.readThreshold(item, path, a.phase); ok {
 			o.readAbortOnFail(&t)
+			o.readReplacesDefault(&t)
 			d.plan.Thresholds = append(d.plan.Thresholds, t)
 			d.thresholdAt = append(d.thresholdAt, position{item.At, path})
 		}

@@ -151,7 +151,7 @@ func (s *Search) evaluateThreshold(rec *results.Record, o threshold) (t results.
 	if o.lag {
 		return s.evaluateLag(rec, o)
 	}
-	t = judge.NoSamples(o.Text)
+	t = results.Threshold{Expression: o.Text, Open: true}
 	for _, judged := range rec.Run.Thresholds {
 		if judged.Expression == o.Text {
 			t = judged

@@ -58,8 +58,7 @@ type RouteReader interface {
 	Masters(ctx context.Context, topic string) (map[string]string, error)
 }
 
-// LagReader reports consumer lag. Without it, a message that never arrives counts as lost only if its
-// group has consumed far beyond it.
+// LagReader reports consumer lag. Without it, a run cannot prove that a group has moved past a message.
 type LagReader interface {
 	// Lag returns how many messages of one or more topics the group has not yet committed, or -1 if the target cannot tell.
 	Lag(ctx context.Context, group string, topics ...string) (int64, error)
@@ -72,7 +71,7 @@ type QueueLagReader interface {
 
 // PositionReader reports offsets. Without it, offsets that retention has deleted count as skipped.
 type PositionReader interface {
-	// Positions returns the position of the group in each queue of topic.
+	// Positions returns the position of the group in each queue of topic. For the group "", only Min and Max are valid.
 	Positions(ctx context.Context, group, topic string) (map[Queue]Position, error)
 }
 
@@ -87,15 +86,16 @@ type Rewinder interface {
 	Stored(ctx context.Context, topic string, q Queue, offset int64) (at time.Time, found bool, err error)
 }
 
-// TopicReader reads whole topics. Without it, the check for messages that disappeared is not made.
+// TopicReader reads whole topics. Without it or a GroupClient, a run cannot read its messages back.
 type TopicReader interface {
 	PositionReader
-	// Messages calls f for every message of topic that the masters have.
+	// Messages calls f for every message of topic that the masters had stored at the time of the call. It waits for the
+	// messages that are not readable yet, or returns an error, because a message that it leaves out counts as lost.
 	Messages(ctx context.Context, topic string, f func(*Received)) error
 }
 
-// DeadLetterReader reads dead letter queues. Without it, the missing messages of a group whose
-// handlers fail do not count as lost.
+// DeadLetterReader reads dead letter queues. Without it, the dead letters of a run count as not
+// consumed.
 type DeadLetterReader interface {
 	// DeadLetters calls f for every message in the group's dead letter queue.
 	DeadLetters(ctx context.Context, group string, f func(*Received)) error

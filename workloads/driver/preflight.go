@@ -31,7 +31,8 @@ type GroupClient interface {
 	// RetryTopic returns the topic through which failed messages return to the group. It may not exist.
 	RetryTopic(group string) string
 	// Uncommitted calls f for the messages of topic that the group has not committed, in each queue in order. An
-	// offset in from, which may be nil, takes the place of the committed offset of its queue.
+	// offset in from, which may be nil, takes the place of the committed offset of its queue. With the group "", it reads
+	// as an administrative tool does.
 	Uncommitted(ctx context.Context, group, topic string, from map[Queue]int64, f func(*Received)) error
 	// Commit sets the offsets of a group that has no members.
 	Commit(ctx context.Context, group, topic string, offsets map[Queue]int64) error

@@ -41,23 +41,35 @@ func (k *ClientError) Note() i18n.Message {
 	return i18n.Coded("client.errors", "failed client requests (%s): %d; the error was: %s", k.Op, k.Count, k.Reason)
 }
 
-// judgeClientErrors returns why the run is incomplete, if it is, and notes on other errors. A run is incomplete
-// if consumers were rejected until its end and missed messages, or if they received nothing, whatever the
-// error. Other errors may only be signs of overload.
-func (r *review) judgeClientErrors() (incomplete i18n.Message, notes []i18n.Message) {
-	behind := r.Run.Ledger.Lost > 0 || slices.Contains(r.ConsumedAll, false)
-	faults, end := len(r.Plan.Faults()) > 0 || r.Plan.Drill && len(r.Run.Outages) > 0, r.Run.Started.Add(r.Stopped)
+// consumerFailure returns a kind of request that consumers depend on, and that kept failing until the end of the run, or nil.
+func (r *review) consumerFailure() *ClientError {
+	i := slices.IndexFunc(r.ClientErrors, func(k ClientError) bool { return k.Persists() && r.lastsUntilEnd(&k) })
+	if i < 0 {
+		return nil
+	}
+	return &r.ClientErrors[i]
+}
+
+func (r *review) lastsUntilEnd(k *ClientError) bool {
+	return !r.Run.Started.Add(r.Stopped).After(k.Until)
+}
+
+// clientErrorNotes describes the errors that a user would want to know of. Other errors are signs of overload, or the
+// expected effects of a fault.
+func (r *review) clientErrorNotes() (notes []i18n.Message) {
+	hasFaults := len(r.judge.expectedFaults(r.Run.Outages)) > 0
 	for _, k := range r.ClientErrors {
-		explains := behind && !end.After(k.Until)
-		byFault := faults && k.Since.Sub(r.Run.Started) > persistentAfter
+		isByFault := hasFaults && k.Since.Sub(r.Run.Started) > persistentAfter
+		mayExplainEnd := r.lastsUntilEnd(&k) && (r.Run.Ledger.Unaccounted("") > 0 || len(r.Run.Unrecovered) > 0)
+
 		switch {
 		case k.Last.Before(r.Run.Started):
-		case explains && k.Persists() && (k.Permanent || r.Run.Ledger.Received == 0) && !byFault && incomplete.IsZero():
-			incomplete = k.Failure()
-		case k.Op == driver.OpMembership && !explains:
-		case k.Op == driver.OpRetriedSend, explains && k.Op != driver.OpSend, !byFault && (k.Permanent || k.Op == driver.OpSend):
+		case mayExplainEnd, k.Op == driver.OpRetriedSend:
+			notes = append(notes, k.Note())
+		case isByFault, k.Op == driver.OpMembership:
+		case k.Permanent, k.Op == driver.OpSend:
 			notes = append(notes, k.Note())
 		}
 	}
-	return incomplete, notes
+	return notes
 }

@@ -1,8 +1,10 @@
-// Package judge evaluates a run against the thresholds of its workload, and says whether it is valid as a measurement.
-// It is a pure function of what it is given, and knows nothing of how that was measured.
+// Package judge gives a run its verdict. It is a pure function of what it is given, and knows nothing of how that was
+// measured. No other package decides whether a run has passed. docs/concepts/verdicts.md has the rules.
 //
-// A Case is a run's summary with its histograms, so a threshold has the same result at the end of a run and in a capacity
-// search. A Judge also follows the run while it is in progress.
+// Each check is proven, refuted or unknown, and PASS needs all of them proven. The judge therefore needs evidence both to
+// pass a target and to blame it, and the passing of time is never evidence.
+//
+// A Judge follows the run while it is in progress. When the run has ended, Measurement.Conclude gives the verdict.
 package judge
 
 import (
@@ -43,45 +45,113 @@ func (c *Case) HasBroker(t workloads.Threshold) bool {
 	return t.Broker == "" || slices.Contains(c.Run.BrokerNames(t.Op), t.Broker)
 }
 
-// Threshold evaluates t over all the phases that it applies to.
+// evaluation is the result of a threshold, before the judge has decided whose fault a failure is.
+type evaluation struct {
+	results.Threshold
+	value        float64      // of the metric, if the threshold is proven or refuted
+	inapplicable bool         // the run had nothing that the threshold could check
+	generatorLag i18n.Message // set if the threshold has failed only because the generator was late
+}
+
+// Threshold evaluates t over all the phases that it applies to. The result does not say whose fault a failure is.
 func (c *Case) Threshold(t workloads.Threshold) results.Threshold {
-	out := NoSamples(t.Text)
-	if n := c.countMissingUnreceived(); t.Metric == results.KindLost && t.Group == "" && n > c.Run.Ledger.Lost && !t.Holds(float64(n)) {
-		return out.WithActual(i18n.Coded("actual.missing", "%d missing after faults", n))
-	}
-	if !c.HasBroker(t) {
-		return out.WithActual(i18n.Coded("actual.noBroker", "no samples of broker %s (measured: %s)", t.Broker,
-			cmp.Or(strings.Join(c.Run.BrokerNames(t.Op), ", "), "–")))
-	}
-	if v, text, ok := c.value(t); ok {
-		out = evaluated(t, v, text)
-	}
-	return c.markUnproven(out, t)
+	return c.evaluateWhole(t).Threshold
 }
 
-// countMissingUnreceived returns a lower bound of the acknowledged messages that faults destroyed before any group
-// received them. They are lost even if no consumer was there to notice.
-func (c *Case) countMissingUnreceived() int64 {
-	received, _ := c.Run.Ledger.Value("", results.KindDisappeared)
-	return c.Run.CountMissing() - received
+// evaluateWhole evaluates t over all the phases that it applies to.
+func (c *Case) evaluateWhole(t workloads.Threshold) evaluation {
+	if e, ok := c.findObstacle(t); ok {
+		return e
+	}
+	if t.Def().Scope == results.OfLedger {
+		return c.evaluateCount(t)
+	}
+
+	v, text, ok := c.value(t)
+	if !ok {
+		return c.withoutValue(t)
+	}
+	return evaluated(t, v, text)
 }
 
-// value returns the value of a threshold's metric and its text. ok is false without samples.
+// findObstacle returns the result of a threshold that the run had no means to measure. ok is false for any other.
+func (c *Case) findObstacle(t workloads.Threshold) (e evaluation, ok bool) {
+	switch {
+	case !c.HasBroker(t):
+		measured := cmp.Or(strings.Join(c.Run.BrokerNames(t.Op), ", "), "–")
+		e = unknown(t, i18n.Coded("actual.noBroker", "no samples of broker %s (measured: %s)", t.Broker, measured),
+			i18n.Coded("advice.broker", "name a broker that has queues of the workload's topics"))
+	case c.needsDelayTable(t):
+		e = unknown(t, i18n.Coded("actual.noDelayTable", "not checked: the delay table is unknown"),
+			i18n.Coded("advice.delayTable", "give the table with --set 'broker.messageDelayLevel=1s 5s …'"))
+	case t.Def().Scope == results.OfPhase && c.Run.Profile.Unknown.Backlog:
+		e = unknown(t, i18n.Coded("actual.backlogUnknown", "not measured: the driver does not show the backlog"),
+			i18n.Coded("advice.namesrv", "add --namesrv HOST:PORT"))
+	case c.Run.NeedsAdmin(t.Metric):
+		e = unknown(t, i18n.Coded("actual.needsAdmin", "not measured (needs admin rights)"),
+			i18n.Coded("advice.admin", "use an account with admin rights, without provision=false"))
+	default:
+		return e, false
+	}
+
+	e.inapplicable = true
+	return e, true
+}
+
+// withoutValue returns the result of a threshold whose metric has no value.
+func (c *Case) withoutValue(t workloads.Threshold) evaluation {
+	q, isPercentile := results.Percentile(t.Metric)
+	if !isPercentile || t.Op == "" {
+		return nothingToCheck(t)
+	}
+
+	actual := i18n.Coded("actual.fewSamples", "%s needs %d samples, and there are %d", t.Metric, results.MinSamples(q), c.Sum(t).Samples())
+	return unknown(t, actual, i18n.Coded("advice.samples", "send more messages, or use a lower percentile"))
+}
+
+// evaluateCount evaluates a threshold on a count of the ledger. It is proven only if it would also hold with every message
+// whose fate is not known.
+func (c *Case) evaluateCount(t workloads.Threshold) evaluation {
+	l := &c.Run.Ledger
+	n, _ := l.Value(t.Group, t.Metric)
+	if c.Run.Coverage(t.Group, t.Metric) == results.NotChecked {
+		return nothingToCheck(t)
+	}
+
+	e := evaluated(t, float64(n), FormatValue(t, float64(n)))
+	if !e.Passed {
+		return e
+	}
+
+	longerDrain := i18n.Coded("advice.longerDrain", "give the drain phase more time")
+	notReached, _ := l.Value(t.Group, "notReached")
+	isOpaque := func(name string) bool { return t.Group == "" || t.Group == name }
+	switch {
+	case t.Metric == results.KindLost && slices.ContainsFunc(l.GroupsWithUnknownTotal(), isOpaque):
+		return unknown(t, i18n.Coded("actual.opaqueFilter", "not known: only the broker can evaluate an SQL filter"), i18n.None)
+	case t.Metric == results.KindLost && !t.Holds(float64(n+l.Unaccounted(t.Group))):
+		return unknown(t, i18n.Coded("actual.unaccounted", "%s, but %s not delivered", e.Message(), i18n.Count(l.Unaccounted(t.Group))), longerDrain)
+	case t.Metric == results.KindNotReplayed && !t.Holds(float64(n+notReached)):
+		return unknown(t, i18n.Coded("actual.notReplayed", "%s, but %d had not been replayed when the run ended", e.Message(), notReached), longerDrain)
+	case t.Metric == results.KindOffsetMismatch && l.OffsetsCompared < l.Received: // it is a sample by design
+		e.Threshold = e.WithActual(i18n.Coded("actual.ofDeliveries", "%s in %s of %s deliveries",
+			e.Message(), i18n.Count(l.OffsetsCompared), i18n.Count(l.Received)))
+	}
+	return e
+}
+
+// value returns the value and the text of a metric that is no count of the ledger. ok is false without samples.
 func (c *Case) value(t workloads.Threshold) (v float64, text i18n.Message, ok bool) {
 	switch scope := t.Def().Scope; {
 	case scope == results.OfRun:
 		v, ok = (&results.Record{Run: *c.Run, Points: c.Points}).RunMetric(t.Metric)
-		if t.Metric == results.MetricUnrecovered && v > 0 {
-			return v, i18n.Coded("actual.unrecovered", "%s; not serving at the end: %s", t.FormatValue(v), results.ListNames(c.Run.UnrecoveredBrokers())), ok
+		if failed := c.Run.FailedEvents(); t.Metric == results.MetricFailedEvents && v > 0 {
+			return v, i18n.Coded("actual.failedEvents", "%s; %s", t.FormatValue(v), describeFailure(&failed[0])), ok
 		}
 	case scope == results.OfPhase:
 		v, ok = c.backlogValue(t)
 	case t.Fault != "":
 		v, ok = c.Run.LongestGap(t.Fault, t.Metric)
-	case t.Op == "":
-		var n int64
-		n, ok = c.Run.Ledger.Value(t.Group, t.Metric)
-		v = float64(n)
 	case t.Metric == "errorRate" && (t.Op == results.OpReceive || t.Op == results.OpDelivery):
 		v, ok = c.Run.MissingShare(t.Op, t.Phase, GroupName(c.Plan, t.Op, t.Group))
 	default:
@@ -164,92 +234,27 @@ func GroupName(plan *workloads.Plan, op, group string) string {
 	return group
 }
 
-// markUnproven marks a threshold on the ledger as open if the run cannot prove it: it had nothing to check (see
-// results.Coverage), or what was not checked could have made it fail.
-func (c *Case) markUnproven(out results.Threshold, t workloads.Threshold) results.Threshold {
-	l := &c.Run.Ledger
-	known, measured := l.Value(t.Group, t.Metric)
-	switch {
-	case c.needsDelayTable(t):
-		return Unproven(t.Text, i18n.Coded("actual.noDelayTable", "not checked: the delay table is unknown"))
-	case t.Def().Scope == results.OfPhase && c.Run.Profile.Unknown.Backlog:
-		return Unproven(t.Text, i18n.Coded("actual.backlogUnknown", "not measured: the driver does not show the backlog"))
-	case c.Run.NeedsAdmin(t.Metric):
-		return Unproven(t.Text, i18n.Coded("actual.needsAdmin", "not measured (needs admin rights)"))
-	case t.Def().Scope != results.OfLedger || measured && !out.Passed:
-		return out
-	case c.Run.Coverage(t.Group, t.Metric) == results.NotChecked:
-		return NotChecked(t.Text)
-	case !slices.Contains(results.ViolationCounts, t.Metric) || t.Metric == results.KindOffsetConflict || t.Holds(math.Inf(1)):
-		return out // acknowledgements alone show conflicts
-	}
-	left, _ := l.Value(t.Group, "left")
-	notReached, _ := l.Value(t.Group, "notReached")
-	switch groups := c.uncheckedGroups(t); {
-	case t.Metric == results.KindNotReplayed:
-		if !t.Holds(float64(known + notReached)) {
-			return Unproven(t.Text, i18n.Coded("actual.notReplayed", "%s, but %d had not been replayed when the run ended",
-				out.Message(), notReached))
-		}
-	case len(groups) > 0 && (t.Group != "" || len(groups) == len(l.Groups)):
-		return Unproven(t.Text, i18n.Coded("actual.unknown", "not known"))
-	case len(groups) > 0:
-		return Unproven(t.Text, i18n.Coded("actual.uncheckedGroups", "%s, but not checked for %s", out.Message(), strings.Join(groups, ", ")))
-	case !t.Holds(float64(known + left)):
-		return Unproven(t.Text, i18n.Coded("actual.unconsumed", "%s, but %d had not been consumed when the run ended", out.Message(), left))
-	case !t.Holds(float64(known+left+l.Unchecked)) && c.coversUnchecked(t):
-		return Unproven(t.Text, i18n.Coded("actual.unchecked", "%s, but %s not checked", out.Message(), i18n.Count(l.Unchecked)))
-	case t.Metric == results.KindOffsetMismatch && l.OffsetsCompared < l.Received: // it is a sample by design
-		return out.WithActual(i18n.Coded("actual.ofDeliveries", "%s in %s of %s deliveries",
-			out.Message(), i18n.Count(l.OffsetsCompared), i18n.Count(l.Received)))
-	}
-	return out
-}
-
 // needsDelayTable reports whether t is about the time at which messages were due, by delay levels that the run could not read.
 func (c *Case) needsDelayTable(t workloads.Threshold) bool {
 	return c.Run.Profile.Unknown.DelayLevels && (t.Metric == results.KindEarly || t.Op == results.OpDelivery && t.Def().IsLatency())
 }
 
-// uncheckedGroups returns the consumer groups that t covers, and for which its count could not be checked.
-func (c *Case) uncheckedGroups(t workloads.Threshold) (names []string) {
-	l := &c.Run.Ledger
-	for _, g := range l.Groups {
-		unchecked := t.Metric == results.KindLost && g.Expected < 0 || l.ConsumerOrder.Count(t.Metric) != nil && g.Count(t.Metric) == nil
-		if unchecked && (t.Group == "" || t.Group == g.Name) {
-			names = append(names, g.Name)
-		}
-	}
-	return names
-}
-
-// coversUnchecked reports whether t applies to a producer group whose messages no consumer group receives in full.
-func (c *Case) coversUnchecked(t workloads.Threshold) bool {
-	return t.Group == "" && slices.ContainsFunc(c.Plan.Producers, func(p workloads.Producer) bool {
-		return p.CanViolate(t.Metric) && !slices.ContainsFunc(c.Plan.Consumers, func(g workloads.Consumer) bool {
-			return g.Topic == p.Topic && g.SQL == "" && cmp.Or(g.Tags, "*") == "*"
-		})
-	})
-}
-
 // evaluated returns the result of a threshold whose metric has the value v. actual describes that value.
-func evaluated(t workloads.Threshold, v float64, actual i18n.Message) results.Threshold {
-	return results.Threshold{Expression: t.Text, Passed: t.Holds(v)}.WithActual(actual)
+func evaluated(t workloads.Threshold, v float64, actual i18n.Message) evaluation {
+	return evaluation{Threshold: results.Threshold{Expression: t.Text, Passed: t.Holds(v)}.WithActual(actual), value: v}
 }
 
-// NoSamples returns the result of a threshold that failed because nothing was measured.
-func NoSamples(expression string) results.Threshold {
-	return results.Threshold{Expression: expression}.WithActual(i18n.Coded("actual.noSamples", "no samples"))
+// unknown returns the result of a threshold that the run can neither prove nor refute. advice is the step that would.
+func unknown(t workloads.Threshold, actual, advice i18n.Message) evaluation {
+	return evaluation{Threshold: results.Threshold{Expression: t.Text, Open: true, Advice: advice}.WithActual(actual)}
 }
 
-// Unproven returns the result of a threshold that the run can neither prove nor refute.
-func Unproven(expression string, actual i18n.Message) results.Threshold {
-	return results.Threshold{Expression: expression, Open: true}.WithActual(actual)
-}
-
-// NotChecked returns the result of a threshold that had nothing to check.
-func NotChecked(expression string) results.Threshold {
-	return Unproven(expression, i18n.Coded("actual.notChecked", "not checked"))
+// nothingToCheck returns the result of a threshold on something that the run did not have, or could not measure.
+func nothingToCheck(t workloads.Threshold) evaluation {
+	e := unknown(t, i18n.Coded("actual.notMeasured", "not measured"),
+		i18n.Coded("advice.removeThreshold", "remove the threshold, or change the run so that it has what the threshold measures"))
+	e.inapplicable = true
+	return e
 }
 
 // FormatValue is workloads.Threshold.FormatValue for a value that may be +Inf.

@@ -9,35 +9,12 @@ import (
 	"rmqbench/workloads/arrival"
 )
 
-// notes lists remarks that leave the measurement valid. rejected means that the consumers' requests kept
-// failing, so that more time would not have helped.
-func (r *review) notes(rejected bool) (out []i18n.Message) {
-	for _, group := range r.Run.Ledger.GroupsWithUnknownTotal() {
-		out = append(out, i18n.Coded("ledger.lossUnknown",
-			"the losses of consumer group %s are unknown, because its filter uses properties that brokers or clients "+
-				"set; filter on TAGS and the producers' own properties", group))
-	}
+// notes lists remarks that do not affect the result.
+func (r *review) notes() (out []i18n.Message) {
 	for _, p := range r.Plan.Phases {
 		if k := slices.IndexFunc(r.Run.Phases, func(ran results.Phase) bool { return ran.Name == p.Name }); k >= 0 && !p.Warmup {
 			out = append(out, r.notesOnPhase(&p, &r.Run.Phases[k])...)
 		}
-	}
-	for _, t := range r.Plan.Thresholds {
-		if t.Op == "" || r.needsDelayTable(t) {
-			continue
-		}
-		if reason := fewSamplesNote(t.Text, t.Metric, r.Sum(t).Samples()); !reason.IsZero() {
-			out = append(out, reason)
-		}
-	}
-	if l := &r.Run.Ledger; l.Left > 0 && !rejected {
-		out = append(out, i18n.Coded("ledger.unconsumed",
-			"%d acknowledged messages had not been consumed when the run ended; they are not counted as lost; give "+
-				"the drain phase more time to find out", l.Left))
-	}
-	if n := r.Run.Ledger.Unchecked; n > 0 && len(r.Plan.Consumers) > 0 {
-		out = append(out, i18n.Coded("ledger.unchecked", "%s acknowledged messages were not checked, because no consumer group "+
-			"subscribes to them; add one, or limit a threshold to a group, as in `%s.lost == 0`", i18n.Count(n), r.Plan.Consumers[0].Name))
 	}
 	out = slices.Concat(out, r.oneWayNotes(), r.consumerOnlyNotes(), r.Run.Ledger.FailedChecks())
 	if err := r.ReadBackErr; err != nil {
@@ -92,10 +69,6 @@ func (r *review) timingNotes() (out []i18n.Message) {
 	if unknown.DelayLevels {
 		out = append(out, i18n.Coded("unknown.delayLevels", "delays were not checked: the delay table is unknown, or differs between brokers; "+
 			"give it with --set 'broker.messageDelayLevel=1s 5s …'"))
-	}
-	if unknown.TransactionCheck && r.Run.Ledger.Left > 0 {
-		out = append(out, i18n.Coded("unknown.transactionCheck", "missing messages may still wait for a transaction check; "+
-			"give its times with --set broker.transactionTimeOut=MS --set broker.transactionCheckInterval=MS"))
 	}
 	if unknown.Clock {
 		out = append(out, i18n.Coded("unknown.clock", "the brokers' clocks could not be read, so the lateness of delayed messages "+
@@ -160,18 +133,6 @@ func (r *review) notesOnPhase(p *workloads.Phase, ran *results.Phase) (out []i18
 
 func saturatesTarget(p workloads.Phase) bool {
 	return slices.ContainsFunc(p.Arrivals, func(a workloads.Arrivals) bool { return a.Max })
-}
-
-// fewSamplesNote explains that a threshold's percentile has too few samples, unless it has enough or none at all.
-func fewSamplesNote(text, metric string, samples int64) i18n.Message {
-	q, ok := results.Percentile(metric)
-	if !ok || samples == 0 || samples >= results.MinSamples(q) {
-		return i18n.Message{}
-	}
-	return i18n.Coded("threshold.fewSamples",
-		"threshold %s was not evaluated: %s needs %d samples and there are %d; make the phase longer, or use a "+
-			"lower percentile",
-		text, metric, results.MinSamples(q), samples)
 }
 
 func idleProducerNote(producer string) i18n.Message {

@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -9,17 +10,29 @@ import (
 	"rmqbench/workloads"
 )
 
-// MinRateSpan is how long a rate must have been measured before it is compared with a limit.
-const MinRateSpan = time.Second
+const (
+	// MinRateSpan is how long a rate must have been measured before it is compared with a limit.
+	MinRateSpan = time.Second
+	// outageGap is how long most sends must succeed for limits.abortAfter to begin again.
+	outageGap = 5 * time.Second
 
-// Judge follows a run in progress, because windows and intervals are not stored. It says when the run must stop, and
-// gives the verdict at its end. Times count from the start of the load. It is not safe for concurrent use.
+	never = time.Duration(math.MaxInt64 / 2)
+)
+
+// Judge follows a run in progress, because windows and intervals are not stored, and says when the run must stop. Times
+// count from the start of the load. It is not safe for concurrent use.
 type Judge struct {
-	plan       *workloads.Plan
-	abortAfter time.Duration
-	windows    []windowResults // by threshold
-	sends      sendErrors
-	now        time.Duration // end of the latest interval
+	plan        *workloads.Plan
+	abortAfter  time.Duration
+	sendTimeout time.Duration   // the longest of all producer groups
+	windows     []windowResults // by threshold
+	now         time.Duration   // end of the latest interval
+
+	sends        map[string]*sendHistory // by broker
+	measured     SendCount               // all sends after the warm-up
+	failing      failingSends
+	faults       []fault // the planned faults that have begun
+	lastFaultEnd time.Duration
 
 	interim       results.Ledger
 	lossConfirmed bool // a message was also lost in the ledger before, so its delivery was not just being recorded
@@ -27,12 +40,40 @@ type Judge struct {
 
 // New returns the judge of a run. It stops the run when most sends have failed for abortAfter, unless that is 0.
 func New(plan *workloads.Plan, abortAfter time.Duration) *Judge {
-	j := &Judge{plan: plan, abortAfter: abortAfter}
+	j := &Judge{plan: plan, abortAfter: abortAfter, sends: map[string]*sendHistory{}}
+	for _, p := range plan.Producers {
+		j.sendTimeout = max(j.sendTimeout, p.Timeout)
+	}
 	for _, t := range plan.Thresholds {
 		j.windows = append(j.windows, windowResults{Threshold: t, limit: plan.Limits.LatenessP99})
 	}
 	return j
 }
+
+// failingSends is the latest time in which most sends have failed outside planned faults, for limits.abortAfter.
+type failingSends struct {
+	SendCount
+	from, to time.Duration // of the intervals in which most sends failed
+}
+
+// add takes the sends of the next interval. One without results does not end a series of failures, because sends to a
+// frozen broker have none until they time out.
+func (f *failingSends) add(from, to time.Duration, sends SendCount, isDuringFault bool) {
+	if f.All == 0 {
+		f.from = from
+	}
+	f.SendCount.add(sends)
+	if sends.mostFailed() {
+		f.to = to
+	}
+
+	hasRecovered := sends.All > 0 && to-f.to >= outageGap
+	if isDuringFault || hasRecovered || !f.mostFailed() {
+		*f = failingSends{}
+	}
+}
+
+func (c SendCount) mostFailed() bool { return 2*c.Failed > c.All }
 
 // AddWindow evaluates a window that has ended, for the threshold with this index in the plan.
 func (j *Judge) AddWindow(threshold int, w *Window) { j.windows[threshold].evaluate(w) }
@@ -69,9 +110,9 @@ func (j *Judge) SoFar(counts map[string]int64, open func(threshold int) *Window)
 		case HasRunningValue(t):
 			all = append(all, j.windows[i].soFar(open(i)))
 		case counted && t.Op == "" && t.Group == "" && t.Def().Scope == results.OfLedger && !t.Def().Has(results.Volume):
-			all = append(all, evaluated(t, float64(n), FormatValue(t, float64(n))))
+			all = append(all, evaluated(t, float64(n), FormatValue(t, float64(n))).Threshold)
 		default:
-			all = append(all, Unproven(t.Text, i18n.Coded("actual.atEnd", "at the end")))
+			all = append(all, unknown(t, i18n.Coded("actual.atEnd", "at the end"), i18n.None).Threshold)
 		}
 	}
 	return all
@@ -86,9 +127,9 @@ type Abort struct {
 // Abort says whether the load must stop after the latest interval, because a threshold with abortOnFail fails or most sends
 // have failed for too long. open returns the unfinished window of a threshold on an operation, or nil.
 func (j *Judge) Abort(open func(threshold int) *Window) Abort {
-	if limit := j.abortAfter; limit > 0 && j.sends.failingFor() >= limit {
+	if limit := j.abortAfter; limit > 0 && j.failing.to-j.failing.from >= limit {
 		t := results.Threshold{Expression: "send.errorRate <= 50% per " + limit.String(), Default: true, Aborted: true,
-			Actual: i18n.Percent(j.sends.outage.errorRate())}
+			Actual: i18n.Percent(j.failing.errorRate())}
 		return Abort{i18n.Coded("run.outage",
 			"the run was stopped after %s because most sends had failed for %s (limits.abortAfter)", i18n.Tenths(j.now), limit), &t}
 	}

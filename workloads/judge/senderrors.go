@@ -5,24 +5,32 @@ import (
 	"time"
 
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 )
 
-const (
-	// faultRecoveryTime is how long sends may fail after a planned fault is over. The official clients refresh their
-	// routes every 30 s, and the node has to register first.
-	faultRecoveryTime = 40 * time.Second
-	// outageGap is how long most sends must succeed for an outage to be over.
-	outageGap = 5 * time.Second
-)
+// minRecoverySends is how many sends in a row must succeed for a broker to have recovered from a fault. A single success
+// proves too little, because another client may still be sending to the former master.
+const minRecoverySends = 20
 
-// sendCount counts the sends that have ended.
-type sendCount struct{ all, failed int64 }
+// SendCount counts messages whose sends have ended.
+type SendCount struct {
+	All, Failed int64
+	// TimedOut and LateDrops are parts of Failed. LateDrops were dropped while the generator was behind its schedule.
+	TimedOut, LateDrops int64
+}
 
-func (c *sendCount) add(o sendCount)    { c.all, c.failed = c.all+o.all, c.failed+o.failed }
-func (c *sendCount) errorRate() float64 { return float64(c.failed) / float64(max(1, c.all)) }
-func (c *sendCount) mostFailed() bool   { return 2*c.failed > c.all }
+func (c *SendCount) add(o SendCount) {
+	c.All += o.All
+	c.Failed += o.Failed
+	c.TimedOut += o.TimedOut
+	c.LateDrops += o.LateDrops
+}
+
+func (c SendCount) succeeded() int64   { return c.All - c.Failed }
+func (c SendCount) errorRate() float64 { return float64(c.Failed) / float64(max(1, c.All)) }
+
+// isHealthy reports whether the sends would pass the default check on errors.
+func (c SendCount) isHealthy() bool { return c.errorRate() <= workloads.DefaultErrorRate }
 
 // Interval has the sends that ended in an interval of the run.
 type Interval struct {
@@ -30,105 +38,218 @@ type Interval struct {
 	Sends    []Sends
 }
 
-// Sends counts messages that a producer group sent to a broker, and that were due in one phase.
+// Sends counts the messages that a producer group sent to a broker, and that were due in one phase.
 type Sends struct {
 	Phase         *workloads.Phase
 	Group, Broker string
-	All, Failed   int64
-	Dropped       int64 // of Failed
+	SendCount
+	// LastAck and LastError are when the latest send that succeeded, and the latest one that failed, were called, or 0.
+	LastAck, LastError time.Duration
 }
 
-// sendErrors counts the sends that ended outside planned faults, for the default check on errors and for
-// limits.abortAfter. The interval in which the recovery from a fault ends is left out as a whole.
-type sendErrors struct {
-	faults       int           // in effect
-	excusedUntil time.Duration // end of the recovery from the faults that are over
-
-	checked  sendCount         // what the default check covers
-	excluded int64             // the other sends after the warm-up
-	failing  []failingInterval // only in a drill
-
-	outage               sendCount
-	outageFrom, outageTo time.Duration // of the intervals in which most sends failed
-}
-
-// failingInterval is an interval with failures. It is kept because an outage is recognized only some time after it began.
-type failingInterval struct {
+// fault is a time in which errors are expected: a planned fault or, in a drill, an outage.
+type fault struct {
+	broker   string // results.Unattributed if the fault may affect any broker
 	from, to time.Duration
-	checked  sendCount
-	dropped  int64
 }
 
-// excuseOutages treats the outages of a drill as planned faults. It returns how many messages were dropped in them, and
-// a note if the check on errors has left out failures.
-func (s *sendErrors) excuseOutages(outages []results.Outage) (dropped int64, note i18n.Message) {
-	before := s.checked.failed
-	for _, in := range s.failing {
-		if slices.ContainsFunc(outages, func(o results.Outage) bool {
-			return o.Clients == results.Producers && o.AtMillis <= in.to.Milliseconds() && (in.from-faultRecoveryTime).Milliseconds() < o.EndMillis()
-		}) {
-			s.checked.add(sendCount{-in.checked.all, -in.checked.failed})
-			s.excluded, dropped = s.excluded+in.checked.all, dropped+in.dropped
+// affects reports whether the fault can cause errors on a broker. An error without a broker may be on any broker.
+func (f fault) affects(broker string) bool {
+	return f.broker == results.Unattributed || f.broker == broker || broker == results.Unattributed
+}
+
+// sendHistory has the sends to one broker. Its memory grows only with the intervals that have errors.
+type sendHistory struct {
+	intervals          []sendInterval
+	lastAck, lastError time.Duration // as in Sends
+}
+
+// sendInterval has the sends to one broker that ended in one interval, or in consecutive intervals without errors.
+type sendInterval struct {
+	from, to time.Duration
+	all      SendCount // show whether the broker has recovered
+	checked  SendCount // the part that the default check on errors covers
+}
+
+// add appends an interval. An interval is not merged across lastFaultEnd, because only later sends show a recovery.
+func (h *sendHistory) add(in sendInterval, lastFaultEnd time.Duration) {
+	if n := len(h.intervals); n > 0 {
+		last := &h.intervals[n-1]
+		if last.all.Failed+in.all.Failed == 0 && last.from >= lastFaultEnd {
+			last.to = in.to
+			last.all.add(in.all)
+			last.checked.add(in.checked)
+			return
 		}
 	}
-	if n := before - s.checked.failed; n > 0 {
-		note = i18n.Coded("drill.excused", "the default check on errors leaves out the sends that failed around outages (%s)", i18n.Count(n))
+	h.intervals = append(h.intervals, in)
+}
+
+// excuse says how far a fault explains the errors of an interval. The values are in ascending order.
+type excuse int
+
+const (
+	notExcused excuse = iota
+	// timeoutsExcused: the broker has recovered, but sends from before that may still time out.
+	timeoutsExcused
+	// partlyServed and notServed: the load has ended before the broker had recovered, so only a probe can tell whether it
+	// has. The broker had, or had not, acknowledged a send since the end of the fault.
+	partlyServed
+	notServed
+	excused
+)
+
+// excuses returns the excuse of each interval. timeout is the longest timeout of a send.
+func (h *sendHistory) excuses(f fault, timeout time.Duration) []excuse {
+	all := make([]excuse, len(h.intervals))
+	recovery := h.recoveryFrom(f)
+	hasRecovered := recovery < len(h.intervals)
+
+	waiting := notServed
+	for i, in := range h.intervals {
+		switch {
+		case in.to <= f.from:
+		case in.from < f.to, hasRecovered && i <= recovery:
+			all[i] = excused
+		case !hasRecovered:
+			all[i] = waiting
+			if in.all.succeeded() > 0 {
+				waiting = partlyServed
+			}
+		case in.from < f.to+timeout:
+			all[i] = timeoutsExcused
+		}
 	}
-	return dropped, note
+	return all
 }
 
-// BeginFault records that sends are expected to fail, until some time after EndFault.
-func (j *Judge) BeginFault() { j.sends.faults++ }
-
-// EndFault records that a fault is over. sendsEnd is when the sends that began during it must have ended.
-func (j *Judge) EndFault(sendsEnd time.Duration) {
-	j.sends.faults--
-	j.sends.excusedUntil = sendsEnd + faultRecoveryTime
+// recoveryFrom returns the index of the interval in which the broker recovered from a fault, or the number of intervals.
+func (h *sendHistory) recoveryFrom(f fault) int {
+	var inARow int64
+	for i, in := range h.intervals {
+		inARow += in.all.succeeded()
+		if in.from < f.to || !in.all.isHealthy() {
+			inARow = 0
+		}
+		if inARow >= minRecoverySends {
+			return i
+		}
+	}
+	return len(h.intervals)
 }
 
-// AddInterval takes the next interval. One without results does not end a series of failures, because sends to a frozen
-// broker have none until they time out.
+// errorAccount divides the errors that the default check covers by their excuses.
+type errorAccount struct {
+	succeeded int64
+	errors    [excused + 1]SendCount // only Failed and LateDrops are set
+}
+
+// accountErrors applies the faults to the errors of all brokers.
+func (j *Judge) accountErrors(faults []fault) (a errorAccount) {
+	for broker, h := range j.sends {
+		best := make([]excuse, len(h.intervals))
+		for _, f := range faults {
+			if !f.affects(broker) {
+				continue
+			}
+			for i, e := range h.excuses(f, j.sendTimeout) {
+				best[i] = max(best[i], e)
+			}
+		}
+
+		for i, in := range h.intervals {
+			a.add(in.checked, best[i])
+		}
+	}
+	return a
+}
+
+func (a *errorAccount) add(c SendCount, e excuse) {
+	a.succeeded += c.succeeded()
+	if e == timeoutsExcused {
+		a.errors[excused].Failed += c.TimedOut
+		c.Failed -= c.TimedOut
+		e = notExcused
+	}
+	a.errors[e].add(SendCount{Failed: c.Failed, LateDrops: c.LateDrops})
+}
+
+// count returns the sends that succeeded, together with the errors that have one of the excuses.
+func (a *errorAccount) count(excuses ...excuse) SendCount {
+	sum := SendCount{All: a.succeeded}
+	for _, e := range excuses {
+		sum.add(a.errors[e])
+		sum.All += a.errors[e].Failed
+	}
+	return sum
+}
+
+// awaitsRecovery reports whether the load has ended with errors of a broker that had not recovered from a fault.
+func (a *errorAccount) awaitsRecovery() bool { return a.count(partlyServed, notServed).Failed > 0 }
+
+// BeginFault records that a planned fault begins at the end of the latest interval. broker is results.Unattributed if
+// the fault may affect any broker. end records that the fault is over, likewise at the end of the latest interval.
+func (j *Judge) BeginFault(broker string) (end func()) {
+	i := len(j.faults)
+	j.faults = append(j.faults, fault{broker: broker, from: j.now, to: never})
+
+	return func() {
+		j.faults[i].to = j.now
+		j.lastFaultEnd = j.now
+	}
+}
+
+// expectedFaults returns the planned faults and, in a drill, the outages for producers.
+func (j *Judge) expectedFaults(outages []results.Outage) []fault {
+	all := slices.Clone(j.faults)
+	for _, o := range outages {
+		if j.plan.Drill && o.Clients == results.Producers {
+			all = append(all, fault{broker: o.Broker, from: millis(o.AtMillis), to: millis(o.EndMillis())})
+		}
+	}
+	return all
+}
+
+func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+
+// AddInterval takes the sends that have ended since the last call.
 func (j *Judge) AddInterval(in Interval) {
-	j.now = in.To
-	s, total, own := &j.sends, sendCount{}, failingInterval{from: in.From, to: in.To}
-	excused := s.faults > 0 || in.From < s.excusedUntil
-	for _, part := range in.Sends {
-		n := sendCount{part.All, part.Failed}
-		switch total.add(n); {
-		case part.Phase.Warmup:
-			continue
-		case excused || j.plan.LimitsErrors(part.Phase.Name, part.Group, part.Broker):
-			s.excluded += n.all
-		default:
-			own.checked.add(n)
+	var total SendCount
+	byBroker := map[string]sendInterval{results.Unattributed: {}}
+	for _, s := range in.Sends {
+		total.add(s.SendCount)
+		own := byBroker[s.Broker]
+		own.all.add(s.SendCount)
+		if !s.Phase.Warmup {
+			j.measured.add(s.SendCount)
+			if !j.plan.LimitsErrors(s.Phase.Name, s.Group, s.Broker) {
+				own.checked.add(s.SendCount)
+			}
 		}
-		own.dropped += part.Dropped
+		byBroker[s.Broker] = own
+
+		h := j.historyOf(s.Broker)
+		h.lastAck = max(h.lastAck, s.LastAck)
+		h.lastError = max(h.lastError, s.LastError)
 	}
-	if s.checked.add(own.checked); j.plan.Drill && total.failed > 0 {
-		s.failing = append(s.failing, own)
+
+	for broker, own := range byBroker {
+		if broker == results.Unattributed { // errors without a broker end when any broker serves without them
+			own.all.All = own.all.Failed + total.succeeded()
+		}
+		own.from = j.now
+		own.to = in.To
+		j.historyOf(broker).add(own, j.lastFaultEnd)
 	}
-	if s.outage.all == 0 {
-		s.outageFrom = in.From
-	}
-	if s.outage.add(total); total.mostFailed() {
-		s.outageTo = in.To
-	}
-	if excused || !s.outage.mostFailed() || total.all > 0 && in.To-s.outageTo >= outageGap {
-		s.outage, s.outageFrom = sendCount{}, s.outageTo
-	}
+
+	isDuringFault := slices.ContainsFunc(j.faults, func(f fault) bool { return f.to == never })
+	j.failing.add(j.now, in.To, total, isDuringFault)
+	j.now = in.To
 }
 
-// failingFor returns for how long most sends have been failing.
-func (s *sendErrors) failingFor() time.Duration { return s.outageTo - s.outageFrom }
-
-// result evaluates the default check on errors.
-func (s *sendErrors) result(t workloads.Threshold) results.Threshold {
-	if s.checked.all == 0 {
-		return NotChecked(t.Text)
+func (j *Judge) historyOf(broker string) *sendHistory {
+	if j.sends[broker] == nil {
+		j.sends[broker] = new(sendHistory)
 	}
-	actual := FormatValue(t, s.checked.errorRate())
-	if s.excluded > 0 {
-		actual = i18n.Coded("actual.ofSends", "%s in %s of %s sends", actual, i18n.Count(s.checked.all), i18n.Count(s.checked.all+s.excluded))
-	}
-	return evaluated(t, s.checked.errorRate(), actual)
+	return j.sends[broker]
 }

@@ -2,77 +2,138 @@ package judge
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"time"
-
-	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
-	"rmqbench/workloads/driver"
 )
 
 // Evidence is what the verdict depends on besides a Case.
 type Evidence struct {
-	Driver      string // name of the run's driver
-	Abort       Abort
-	Stopped     time.Duration // when the drain ended, or the run was aborted
-	WriteErr    error         // why results could not be written
-	ReadBackErr error         // why the topics could not be read back, although a threshold needs that
+	Driver  string // name of the run's driver
+	Abort   Abort
+	Stopped time.Duration // when the drain ended, or the run was aborted
+	// Failures say what went wrong around the measurement, such as results that could not be written. They make the run
+	// incomplete.
+	Failures []i18n.Message
 
-	ConsumedAll []bool // by consumer group: it had no lag left
-	// WaitedInVain says for each consumer group that it received nothing at the end of the drain, for no reason in the plan.
-	WaitedInVain []bool
+	End EndState
+	// CannotRead means that the run has no means or no right to read its topics back.
+	CannotRead bool
+	// ReadBackErr says why the target did not serve the read-back, and Expired that retention has deleted messages first.
+	ReadBackErr error
+	Expired     bool
+
+	Groups []GroupEvidence // by consumer group
+	// Receiving means that messages were still arriving when the drain ended. It affects only the advice.
+	Receiving    bool
 	Backlogs     []Backlog // by phase of the run
 	ClientErrors []ClientError
 
 	Generators []Generator // without those that have died
+	// GeneratorFaults say which resources of a generator's machine have run out.
+	GeneratorFaults []i18n.Message
 
-	// TargetNotes are about the target, and Limitations about what the run could not see. Both leave it valid.
-	TargetNotes, Limitations []i18n.Message
+	// TargetNotes are about the target, and Notes about the run and what it could not see. Neither affects the result.
+	TargetNotes, Notes []i18n.Message
+}
+
+// GroupEvidence says why messages of a consumer group may be unaccounted for.
+type GroupEvidence struct {
+	Shared            bool // the group had members outside the run
+	DeadLettersUnread bool // its handlers fail, and its dead letter queue could not be read
 }
 
 // Backlog is the work of earlier phases that a phase had to wait for. A count is 0 if it was no more than what is normally
 // in transit.
 type Backlog struct{ Sends, Deliveries int64 }
 
-// review is a finished run.
+// Measurement is a run that has ended, with everything that its verdict depends on.
+type Measurement struct {
+	Case
+	Evidence
+	Judge *Judge // that has followed the run
+}
+
+// review is a measurement that is being judged.
 type review struct {
 	*Case
 	*Evidence
+	judge *Judge
+
+	errors         errorAccount
+	unknownServing []string // the brokers of which it is not known whether they serve at the end
 }
 
-// Conclude sets the thresholds and the verdict of a finished run in c.Run. The verdict says whether the run is valid as a
-// measurement, for which the warm-up does not count.
-func (j *Judge) Conclude(c *Case, e *Evidence) {
-	r, v := &review{c, e}, results.Verdict{Status: results.Valid, Reasons: []string{}}
-	excusedDrops, excused := j.sends.excuseOutages(c.Run.Outages)
-	c.Run.Thresholds = j.thresholds(r)
-	add := func(status results.Status, reasons ...i18n.Message) {
-		for _, reason := range slices.DeleteFunc(reasons, i18n.Message.IsZero) {
-			if v.AddReasons(adviseDriver(reason, e.Driver)); status.WorseThan(v.Status) {
-				v.Status = status
-			}
+// Conclude sets the thresholds and the verdict of the run. It may be called again after evidence has been added.
+func (m *Measurement) Conclude() {
+	r := &review{Case: &m.Case, Evidence: &m.Evidence, judge: m.Judge}
+	run := r.Run
+	run.Verdict = results.Verdict{Status: results.Valid, Reasons: []string{}}
+	run.Verdict.SendsOnly = len(r.Plan.Consumers) == 0 && (r.CannotRead || run.Ledger.Acked == 0)
+
+	r.errors = r.judge.accountErrors(r.judge.expectedFaults(run.Outages))
+	down, unknown := r.judgeServing()
+	r.unknownServing = displayNames(unknown)
+	run.Unrecovered = displayNames(down)
+	if len(down) == 0 && len(unknown) > 0 {
+		run.Unrecovered = nil
+	}
+
+	machineFaults, machineNotes := r.judgeMachines()
+	disturbances := slices.Concat(r.GeneratorFaults, r.imbalances(), r.judgeLateness(), r.judgeDrops(), r.failedFaults(), machineFaults)
+	thresholds, missedByLag := r.judgeThresholds(len(disturbances) > 0)
+	run.Thresholds = thresholds
+
+	r.addReasons(results.Incomplete, append([]i18n.Message{r.Abort.Reason}, r.Failures...))
+	r.addReasons(results.Invalid, slices.Concat(disturbances, missedByLag))
+	r.addReasons(results.Valid, slices.Concat(r.TargetNotes, r.backlogNotes(), machineNotes, r.clientErrorNotes(), r.timingNotes(), r.notes(), r.Notes))
+	withdrawProofs(run)
+}
+
+// Unfinished gives its verdict to a run without a Measurement: one that could not begin, or whose coordinator was lost.
+// cause becomes the first reason.
+func Unfinished(run *results.Run, cause i18n.Message) {
+	reasons := run.Verdict.Messages()
+	run.Verdict = results.Verdict{Status: results.Incomplete, SendsOnly: run.Verdict.SendsOnly}
+	run.Verdict.AddReasons(cause)
+	run.Verdict.AddReasons(reasons...)
+	withdrawProofs(run)
+}
+
+// withdrawProofs makes the proven thresholds of a run that is not valid unknown. The step that settles them is to remove the
+// cause in the verdict, so they have no advice of their own.
+func withdrawProofs(run *results.Run) {
+	if run.Verdict.Status == results.Valid {
+		return
+	}
+
+	for i, t := range run.Thresholds {
+		if t.State() != results.Refuted {
+			run.Thresholds[i] = withoutProof(t)
 		}
 	}
-	rejected, failures := r.judgeClientErrors()
-	switch {
-	case !e.Abort.Reason.IsZero():
-		add(results.Incomplete, e.Abort.Reason)
-	case e.WriteErr != nil:
-		add(results.Incomplete, i18n.Coded("results.writeFailedAtEnd", "the final results could not be written (%v)", e.WriteErr).
-			Advise("advice.space", "free disk space or choose another --out"))
-	default:
-		add(results.Incomplete, rejected)
+}
+
+func withoutProof(t results.Threshold) results.Threshold {
+	t.Passed = false
+	t.Open = true
+	t.Blame = ""
+	t.Advice = i18n.None
+	return t
+}
+
+// addReasons adds reasons to the verdict, and lowers its status if there are any.
+func (r *review) addReasons(status results.Status, reasons []i18n.Message) {
+	v := &r.Run.Verdict
+	for _, reason := range slices.DeleteFunc(reasons, i18n.Message.IsZero) {
+		v.AddReasons(adviseDriver(reason, r.Driver))
+		if status.WorseThan(v.Status) {
+			v.Status = status
+		}
 	}
-	disturbances, remarks := r.judgeMachines()
-	add(results.Invalid, slices.Concat(r.imbalances(), j.judgeLateness(r), r.invalidatingReasons(excusedDrops), disturbances)...)
-	add(results.Valid, slices.Concat(e.TargetNotes, r.backlogNotes(), remarks, failures, e.Limitations,
-		r.timingNotes(), r.notes(!rejected.IsZero()))...)
-	add(results.Valid, excused)
-	c.Run.Verdict = v
 }
 
 // adviseDriver adds a change of driver to the advice for an overloaded generator. It leaves other reasons as they are.
@@ -85,54 +146,145 @@ func adviseDriver(reason i18n.Message, driverName string) i18n.Message {
 	})
 }
 
-// thresholds evaluates all thresholds of the plan.
-func (j *Judge) thresholds(r *review) []results.Threshold {
-	out := []results.Threshold{}
-	for i, t := range j.plan.Thresholds {
-		switch {
-		case t.Default && t.Metric == "errorRate":
-			out = append(out, j.sends.result(t))
-		case t.Op != "" && t.Window > 0 && !failsOnMissing(r.Case, t) && r.HasBroker(t) && !r.needsDelayTable(t):
-			out = append(out, j.windows[i].result())
-		default:
-			out = append(out, r.Threshold(t))
-		}
-		if t.Default && t.Metric == results.KindLost && out[i].Open {
-			out[i] = r.failIfUndelivered(out[i], t.Group)
-		}
-		out[i].Default = t.Default
-	}
+// wasStopped reports whether the run ended before its drain was over.
+func (r *review) wasStopped() bool { return !r.Abort.Reason.IsZero() }
+
+// judgeThresholds evaluates the thresholds that apply to the run. disturbed says that the generator has disturbed the whole
+// measurement. missedByLag explains the thresholds that a briefly late generator has made fail.
+func (r *review) judgeThresholds(disturbed bool) (all []results.Threshold, missedByLag []i18n.Message) {
+	all = []results.Threshold{}
 	if failed := r.Abort.Threshold; failed != nil { // it comes first, with the value that stopped the run
-		out = slices.DeleteFunc(out, func(t results.Threshold) bool { return t.Expression == failed.Expression })
-		out = slices.Insert(out, 0, *failed)
+		all = append(all, *failed)
+		all[0].Blame = results.PartyTarget
 	}
-	return out
+
+	for i, t := range r.Plan.Thresholds {
+		e := r.evaluate(i, t)
+		if t.Default && e.inapplicable {
+			continue
+		}
+		if r.Abort.Threshold != nil && r.Abort.Threshold.Expression == t.Text {
+			all[0].Blame = r.blame(t)
+			continue
+		}
+
+		result := e.Threshold
+		result.Default = t.Default
+		switch {
+		case result.State() != results.Refuted:
+		case r.wasStopped() && !survivesInterruption(t), disturbed && !r.survivesDisturbance(t, e.value):
+			result = withoutProof(result)
+		case !e.generatorLag.IsZero():
+			result.Blame = results.PartyGenerator
+			missedByLag = append(missedByLag, e.generatorLag)
+		default:
+			result.Blame = r.blame(t)
+		}
+		all = append(all, result)
+	}
+	return all, missedByLag
 }
 
-// failsOnMissing reports whether a threshold fails because of messages that were never received. Those are in
-// none of its windows.
-func failsOnMissing(whole *Case, t workloads.Threshold) bool {
-	if t.Op != results.OpReceive && t.Op != results.OpDelivery {
-		return false
+// evaluate evaluates the threshold with an index in the plan.
+func (r *review) evaluate(index int, t workloads.Threshold) evaluation {
+	switch {
+	case t.Default && t.Metric == "errorRate":
+		return r.evaluateErrors(t)
+	case t.Metric == results.MetricUnrecovered:
+		return r.evaluateServing(t)
 	}
-	v, _ := whole.Sum(t).Value(t.Metric)
-	return math.IsInf(v, 1)
+
+	whole := r.evaluateWhole(t)
+	switch {
+	case t.Metric == results.KindLost && whole.Open && !whole.inapplicable:
+		whole.Advice = r.adviseOnLoss(t.Group)
+	case t.Window > 0 && r.canUseWindows(t):
+		return r.judge.windows[index].result()
+	case t.Op != "":
+		whole.generatorLag = r.judge.windows[index].explainGeneratorLag(r.asWindow(t))
+	}
+	return whole
 }
 
-// failIfUndelivered fails the default check on loss, for one group or for all (""), if consumers have waited in vain for
-// acknowledged messages. Without lag, or with a broker that has stopped delivering, those never count as lost.
-func (r *review) failIfUndelivered(open results.Threshold, group string) results.Threshold {
-	var undelivered int64
-	for i, g := range r.Plan.Consumers {
-		if left, _ := r.Run.Ledger.Value(g.Name, "left"); (group == "" || group == g.Name) && r.WaitedInVain[i] {
-			undelivered += left
+// evaluateErrors evaluates the default check on errors, which leaves out what planned faults have caused.
+func (r *review) evaluateErrors(t workloads.Threshold) evaluation {
+	// Errors that lasted until the end of the load are a part of the fault only if the broker has recovered since.
+	certain := r.errors.count(notExcused, partlyServed, notServed)
+	possible := certain
+	if r.probeIsHealthy() {
+		certain = r.errors.count(notExcused)
+		possible = r.errors.count(notExcused, partlyServed)
+	}
+	if possible.All == 0 {
+		return nothingToCheck(t)
+	}
+
+	actual := FormatValue(t, possible.errorRate())
+	if n := r.errors.count(notExcused, partlyServed, notServed, excused).Failed - possible.Failed; n > 0 {
+		actual = i18n.Coded("actual.withoutFaults", "%s, not counting the errors during faults (%s)", actual, i18n.Count(n))
+	}
+
+	certain.Failed -= certain.LateDrops
+	if t.Holds(certain.errorRate()) && !t.Holds(possible.errorRate()) {
+		return unknown(t, actual, i18n.Coded("advice.longerLoad", "let the load go on for longer, so that the clients can recover"))
+	}
+	return evaluated(t, possible.errorRate(), actual)
+}
+
+// evaluateServing evaluates a threshold on the brokers that do not serve at the end.
+func (r *review) evaluateServing(t workloads.Threshold) evaluation {
+	down := float64(len(r.Run.Unrecovered))
+	actual := FormatValue(t, down)
+	if down > 0 {
+		actual = i18n.Coded("actual.unrecovered", "%s; not serving at the end: %s", actual, listBrokers(r.Run.Unrecovered))
+	}
+
+	if t.Holds(down) && !t.Holds(down+float64(len(r.unknownServing))) {
+		return unknown(t, i18n.Coded("actual.servingUnknown", "not known whether %s served at the end", listBrokers(r.unknownServing)),
+			i18n.Coded("advice.longerRun", "let the run go on for longer"))
+	}
+	return evaluated(t, down, actual)
+}
+
+func listBrokers(names []string) i18n.Message {
+	if names[0] == results.Unattributed {
+		return i18n.Term("the target")
+	}
+	return i18n.Plain(results.ListNames(names))
+}
+
+// adviseOnLoss returns the one step that would show whether the messages of a group, or of all groups (""), are lost.
+func (r *review) adviseOnLoss(group string) i18n.Message {
+	for i, g := range r.Run.Ledger.Groups {
+		switch {
+		case group != "" && group != g.Name:
+		case g.Expected < 0:
+			return i18n.Coded("advice.ownProperties", "let consumer group %s filter only on TAGS and the producers' own properties", g.Name)
+		case g.Left == g.LeftAsPlanned:
+		case r.Groups[i].Shared:
+			return i18n.Coded("advice.ownGroup", "stop the other members of consumer group %s, or use another group", g.Name)
+		case r.Groups[i].DeadLettersUnread:
+			return i18n.Coded("advice.deadLetters", "use an account that may read the dead letter queue of consumer group %s", g.Name)
 		}
 	}
-	if undelivered == 0 {
-		return open
+
+	isLeft := r.Run.Ledger.Left > r.Run.Ledger.LeftAsPlanned
+	failure := r.consumerFailure()
+	switch {
+	case isLeft && r.Receiving:
+	case r.ReadBackErr != nil:
+		return i18n.Coded("advice.readBack", "make sure that all brokers can be read after the load, which failed: %v", r.ReadBackErr)
+	case r.Expired:
+		return i18n.Coded("advice.retention", "let the brokers keep the messages until the run has ended")
+	case failure != nil:
+		return i18n.Coded("advice.clientFailure", "remove the cause of this error: %s", failure.Failure())
+	case r.CannotRead:
+		return i18n.Coded("advice.canRead", "let the run read its messages back, which needs --namesrv and the right to "+
+			"subscribe, or give each message a consumer group and time to arrive")
+	case !isLeft:
+		return i18n.Coded("advice.subscribe", "add a consumer group that subscribes to all messages")
 	}
-	return results.Threshold{Expression: open.Expression}.WithActual(
-		i18n.Coded("actual.undelivered", "%d not delivered to idle consumers", undelivered))
+	return i18n.Coded("advice.longerDrain", "give the drain phase more time")
 }
 
 // imbalances lists the counts that do not add up. No behaviour of a target can cause that.
@@ -143,69 +295,44 @@ func (r *review) imbalances() (out []i18n.Message) {
 	return out
 }
 
-// judgeLateness returns reasons if a generator was too late. Each of several generators must keep its own schedule.
-func (j *Judge) judgeLateness(r *review) []i18n.Message {
+// judgeLateness returns a reason if a generator was too late. Each of several generators must keep its own schedule.
+func (r *review) judgeLateness() []i18n.Message {
 	late := r.generatorReasons(func(g *Generator) []i18n.Message {
-		return []i18n.Message{tooLate(g.Lateness, j.plan.Limits.LatenessP99)}
+		return []i18n.Message{tooLate(g.Lateness, r.Plan.Limits.LatenessP99)}
 	})
-	if len(late) > 0 {
-		return late[:1]
-	}
-	return j.missedByGeneratorLag(r) // it may have been late for a short time
+	return late[:min(1, len(late))]
 }
 
-// missedByGeneratorLag lists the thresholds that failed only because of the generator. There are none if the
-// target missed one as well, which the verdict must not hide.
-func (j *Judge) missedByGeneratorLag(r *review) (out []i18n.Message) {
-	if r.Abort.Threshold != nil {
+// judgeDrops returns a reason if the generator has dropped too many messages because it was late. Any other message is
+// dropped because the target has not responded to earlier ones, and counts as an error of the target.
+func (r *review) judgeDrops() []i18n.Message {
+	drops := r.lateDrops()
+	share := float64(drops) / float64(max(1, r.judge.measured.All))
+	limit := r.Plan.Limits.DropShare
+	if share <= limit {
 		return nil
 	}
-	for i, t := range r.Run.Thresholds {
-		if t.Passed || t.IsSkipped() {
-			continue
-		}
-		w := &j.windows[i]
-		if w.Op != "" && w.Window == 0 {
-			w.generatorLag = w.explainGeneratorLag(r.asWindow(w.Threshold))
-		}
-		switch {
-		case !w.generatorLag.IsZero():
-			out = append(out, w.generatorLag)
-		case !t.IsLedgerCount(): // a failed count is reported in any case
-			return nil
-		}
-	}
-	return out
+
+	reason := i18n.Coded("generator.droppedLate", "%d of %d messages (%.2f%%) were dropped while the generator was late (limit %.2f%%)",
+		drops, r.judge.measured.All, 100*share, 100*limit)
+	return []i18n.Message{reason.Advise("advice.generator", "lower the rate, or give the generator more CPU")}
 }
 
-// asWindow returns all phases of a threshold as one window.
-func (c *Case) asWindow(t workloads.Threshold) *Window {
-	return &Window{Sum: c.Sum(t), Log: func(name string) *hdrhistogram.Histogram {
-		broker := t.Broker
-		if name == results.LogLateness { // the generator is late for all brokers
-			broker = ""
-		}
-		return c.Samples(name, t.Group, broker, func(phase string) bool { return c.appliesTo(phase, t.Phase) })
-	}}
-}
+func (r *review) lateDrops() int64 { return r.judge.measured.LateDrops }
 
-// invalidatingReasons lists the ways in which the load was not the planned one.
-func (r *review) invalidatingReasons(excusedDrops int64) []i18n.Message {
-	var dropped, planned int64
-	for i := range r.Run.Phases {
-		if p := &r.Run.Phases[i]; !p.Warmup {
-			dropped, planned = dropped+sendsOf(p).Errors[driver.Dropped.String()], planned+sendsOf(p).Planned
-		}
-	}
-	out := []i18n.Message{tooManyDrops(dropped-excusedDrops, planned, r.Plan.Limits.DropShare)}
+// failedFaults lists the faults that could not be injected, so that the load was not the planned one.
+func (r *review) failedFaults() (out []i18n.Message) {
 	for _, ev := range r.Run.Events {
-		if ev.Failed {
-			out = append(out, i18n.Coded("event.failed", "event \"%s\" on %s at %s failed: %s",
-				i18n.Term(ev.What), i18n.Term(ev.Group+ev.Target),
-				i18n.Tenths(time.Duration(ev.AtMillis)*time.Millisecond), ev.Message()))
+		if ev.Failed && ev.Group == "" {
+			out = append(out, describeFailure(&ev))
 		}
 	}
 	return out
+}
+
+func describeFailure(ev *results.Event) i18n.Message {
+	return i18n.Coded("event.failed", "event \"%s\" on %s at %s failed: %s",
+		i18n.Term(ev.What), i18n.Term(ev.Group+ev.Target), i18n.Tenths(millis(ev.AtMillis)), ev.Message())
 }
 
 // sendsOf returns the sends of all producer groups in a phase. They are zero in a drain.
@@ -223,6 +350,7 @@ func tooLate(l results.Latency, limit time.Duration) i18n.Message {
 	if limit <= 0 || time.Duration(p99)*time.Microsecond <= limit {
 		return i18n.Message{}
 	}
+
 	late := i18n.Coded("generator.late",
 		"the generator could not keep its schedule: 1%% of the messages were sent more than %s late, the worst %s (limit %s)",
 		i18n.Micros(p99), i18n.Micros(l.Max), formatTime(limit))
@@ -232,18 +360,4 @@ func tooLate(l results.Latency, limit time.Duration) i18n.Message {
 			i18n.Micros(p99), i18n.Micros(*l.P999), i18n.Micros(l.Max), formatTime(limit))
 	}
 	return late.Advise("advice.generator", "lower the rate, or give the generator more CPU")
-}
-
-func tooManyDrops(drops, planned int64, limit float64) i18n.Message {
-	if planned == 0 || drops == 0 {
-		return i18n.Message{}
-	}
-	share := float64(drops) / float64(planned)
-	if share <= limit {
-		return i18n.Message{}
-	}
-	return i18n.Coded("generator.dropped",
-		"%d of %d messages (%.2f%%) were dropped because too many were in flight (limit %.2f%%)",
-		drops, planned, 100*share, 100*limit).
-		Advise("advice.inFlight", "raise maxInFlight, or lower the rate")
 }

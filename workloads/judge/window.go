@@ -68,16 +68,16 @@ func (w *windowResults) failureSoFar(open *Window) i18n.Message {
 // soFar returns the threshold with its worst window so far, or else with the window that is open, which may be nil.
 func (w *windowResults) soFar(open *Window) results.Threshold {
 	if w.hasSamples {
-		return evaluated(w.Threshold, w.worst, w.worstText)
+		return evaluated(w.Threshold, w.worst, w.worstText).Threshold
 	}
 	if open != nil {
 		if v, ok := open.Value(w.Metric); ok {
-			out := evaluated(w.Threshold, v, open.Format(w.Threshold, v))
+			out := evaluated(w.Threshold, v, open.Format(w.Threshold, v)).Threshold
 			out.Open = !out.Passed && w.Metric == "count" && w.Holds(math.Inf(1)) // more messages are still to come
 			return out
 		}
 	}
-	return Unproven(w.Text, i18n.Coded("actual.noneYet", "no value yet"))
+	return unknown(w.Threshold, i18n.Coded("actual.noneYet", "no value yet"), i18n.None).Threshold
 }
 
 // explainGeneratorLag returns a reason if a window misses a latency limit that its service times
@@ -100,13 +100,40 @@ func (w *windowResults) explainGeneratorLag(s *Window) i18n.Message {
 }
 
 // result returns the result of the worst window.
-func (w *windowResults) result() results.Threshold {
-	if !w.hasSamples {
-		return NoSamples(w.Text)
+func (w *windowResults) result() evaluation {
+	advice := i18n.Coded("advice.longerWindows", "use longer windows, or a lower percentile")
+	switch {
+	case !w.hasSamples:
+		return unknown(w.Threshold, i18n.Coded("actual.noSamples", "no samples"), advice)
+	case w.unproven > 0 && w.Holds(w.worst):
+		return unknown(w.Threshold, i18n.Coded("actual.sparseWindows", "%s; windows with slower messages, but too few samples: %d",
+			w.worstText, w.unproven), advice)
 	}
-	if w.unproven > 0 && w.Holds(w.worst) {
-		return Unproven(w.Text, i18n.Coded("actual.sparseWindows", "%s; windows with slower messages, but too few samples: %d",
-			w.worstText, w.unproven))
+
+	e := evaluated(w.Threshold, w.worst, w.worstText)
+	e.generatorLag = w.generatorLag
+	return e
+}
+
+// canUseWindows reports whether the windows of a threshold decide it. They do not if the run could not measure the metric,
+// or if the threshold fails because of messages that were never received, which are in no window.
+func (c *Case) canUseWindows(t workloads.Threshold) bool {
+	if _, ok := c.findObstacle(t); ok {
+		return false
 	}
-	return evaluated(w.Threshold, w.worst, w.worstText)
+
+	v, _ := c.Sum(t).Value(t.Metric)
+	isOfDeliveries := t.Op == results.OpReceive || t.Op == results.OpDelivery
+	return !isOfDeliveries || !math.IsInf(v, 1)
+}
+
+// asWindow returns all phases of a threshold as one window.
+func (c *Case) asWindow(t workloads.Threshold) *Window {
+	return &Window{Sum: c.Sum(t), Log: func(name string) *hdrhistogram.Histogram {
+		broker := t.Broker
+		if name == results.LogLateness { // the generator is late for all brokers
+			broker = ""
+		}
+		return c.Samples(name, t.Group, broker, func(phase string) bool { return c.appliesTo(phase, t.Phase) })
+	}}
 }

@@ -14,7 +14,7 @@ import (
 
 // The ledger's file (results.LedgerFile) is rewritten during the run, so that it survives a crash of the generator:
 //
-//	8 bytes   "RMQBLDG5"; the digit is the version
+//	8 bytes   "RMQBLDG6"; the digit is the version
 //	…         the state, in the order of the code methods below
 //	4 bytes   CRC-32C of all preceding bytes, big-endian
 //
@@ -22,7 +22,7 @@ import (
 // or 0, and sets are as appendSet writes them. Fields that are coded from new(...) are no longer used.
 const (
 	fileMagicPrefix = "RMQBLDG"
-	fileMagic       = fileMagicPrefix + "5"
+	fileMagic       = fileMagicPrefix + "6"
 )
 
 const maxFileSize = 4 << 30
@@ -117,6 +117,7 @@ func (s *state) code(c coder) {
 	codeList(c, &s.violations, func(v *results.Violation) { codeViolation(c, v) })
 	codeBool(c, &s.offsetsObserved)
 	codeBool(c, &s.readBack)
+	codeBool(c, &s.readAll)
 	codePointers(c, &s.conflicts, func(q *queueConflicts) {
 		c.text(&q.Topic)
 		c.text(&q.Broker)
@@ -130,6 +131,7 @@ func (v *subscriber) code(c coder) {
 	c.number(&v.member)
 	codeBool(c, &v.filterUnknown)
 	codeBool(c, &v.consumedAll)
+	codeBool(c, &v.away)
 	c.text(&v.topic)
 	codeBool(c, &v.contiguous)
 	codeInts(c, &v.consumption.received, &v.consumption.identified, &v.consumption.duplicated, &v.consumption.gaps)
@@ -163,7 +165,7 @@ func (a *account) code(c coder, subscribers int) {
 	codeSets(c, &a.mismatched, &a.disappeared)
 	c.number(&a.resends)
 	codeList(c, (*[]SequenceSet)(&a.resent), c.set)
-	c.number(&a.unchecked)
+	codeSets(c, &a.unsubscribed, &a.deferred, &a.gone, &a.unread)
 	a.locations.code(c)
 	codeList(c, &a.subs, func(v *subscription) {
 		codeInts(c, &v.subscriberIndex, &v.expected, &v.received, &v.duplicated, &v.outOfOrder, &v.retried, &v.unacknowledged)

@@ -332,7 +332,6 @@ func (w *worker) applyReceipt(e *receipt) (done bool) {
 		return false
 	case !e.flags.has(isForeign):
 		v.recordHandlerFailure(e.sequence)
-		v.lastFailure = max(v.lastFailure, e.at)
 	}
 	return true
 }

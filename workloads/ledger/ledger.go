@@ -10,9 +10,10 @@
 // Entries of all journals in rounds and imports them into the Ledger. Only the Ledger classifies messages.
 //
 // Invariants:
-//   - Memory depends on what is in flight or missing, not on what was sent (SequenceSet).
+//   - Memory depends on what is in flight or missing, not on what was sent (SequenceSet). The exception is one bit for each
+//     message of a producer that mixes delayed and other messages, or whose messages are only partly subscribed to.
 //   - Recording a message does not allocate in the steady state.
-//   - A message counts as lost only if the loss is proven; otherwise the message counts as not reached.
+//   - A message counts as lost only on evidence, and never because time has passed; see summarizer.isLost.
 //   - A first delivery is reported once (Config.OnFirst), and is never retracted.
 //   - The counts do not depend on the number of generators, except that several generators compare only a sample of the
 //     locations at high rates (maxLocationRate).
@@ -93,6 +94,8 @@ type FirstDelivery struct {
 // Producer describes one producer instance.
 type Producer struct {
 	Topic string
+	// Transactional means that the producer sends half messages.
+	Transactional bool
 	// Unordered exempts the producer's messages from the order check.
 	Unordered bool
 	// MessagesPerKey is the number of messages after which a key can be forgotten, or 0 if unknown. With 1
@@ -183,7 +186,7 @@ func (l *Ledger) addAccount(p *Producer) {
 	n := len(l.config.Producers)
 	a := &account{
 		producer: int64(len(l.accounts)), complete: len(l.generators) == 1, topic: l.ringsOf(p.Topic),
-		locations: newLocationTable(max(64, recentLocations/n), max(1024, maxLocations/n)),
+		locations: newLocationTable(max(64, recentLocations/n), max(1024, maxLocations/n)), transactional: p.Transactional,
 	}
 	for i, v := range l.subscribers {
 		if v.topic != p.Topic {
@@ -232,6 +235,17 @@ func (l *Ledger) MarkShared(group int) {
 	defer l.callMu.Unlock()
 	v := l.subscribers[l.byGroup[group][0]]
 	v.member, v.contiguous, v.consumption.unproven = popMember, false, true
+}
+
+// MarkAway records that the plan kept a group from consuming when the run ended. The messages that the group has not
+// received are then left as planned, provided that the read-back has found them.
+func (l *Ledger) MarkAway(group int) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+
+	for _, sub := range l.byGroup[group] {
+		l.subscribers[sub].away = true
+	}
 }
 
 func (v *subscriber) hasFilter() bool { return v.filter != nil || v.match != nil }

@@ -317,18 +317,15 @@ func (q *queueState) lowest() int64 {
 	return -1
 }
 
-// SetOffsetRanges records the offset range of each of a group's queues at the end of the run. It reports
-// whether retention has deleted an offset that the group received.
-func (l *Ledger) SetOffsetRanges(group int, ranges map[driver.Queue]driver.Position) (expired bool) {
+// SetOffsetRanges records the offset range of each of a group's queues at the end of the run.
+func (l *Ledger) SetOffsetRanges(group int, ranges map[driver.Queue]driver.Position) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 	l.forEachQueue(group, func(_ *subscriber, q *queueState) {
 		if p, ok := ranges[driver.Queue{Broker: q.broker, ID: int32(q.id)}]; ok && !q.retry {
 			q.minOffset, q.maxOffset = p.Min, p.Max
-			expired = expired || q.received.Len() > 0 && q.lowest() < p.Min
 		}
 	})
-	return expired
 }
 
 // ifChecked returns n as a count of results.Consistency, or nil if n is 0 and the check was incomplete. An incomplete
@@ -385,7 +382,7 @@ func (f *summarizer) countConsistency() {
 	}
 	c.OffsetConflicts = ifChecked(conflicts, f.s.offsetsObserved)
 	c.OffsetMismatches = ifChecked(f.mismatches, c.OffsetsCompared > 0)
-	c.Disappeared = ifChecked(f.disappeared, f.s.readBack && f.complete)
+	c.Disappeared = ifChecked(f.disappeared, f.s.readAll && f.complete)
 	for i := range f.out.Groups {
 		c.ConsumerOrder.Add(&f.out.Groups[i].ConsumerOrder)
 	}

@@ -28,11 +28,72 @@ func (a *account) received() *SequenceSet {
 	return all
 }
 
-// RecordReadBack marks as disappeared the messages that were received but are not in stored. stored is the
-// content of the topics, indexed by producer number.
-func (l *Ledger) RecordReadBack(stored []SequenceSet) {
+// ReadBack has the messages of a run that were found in its topics after the load. Its memory is at most one bit for each
+// message. It is not safe for concurrent use.
+type ReadBack struct {
+	// Found has the intact messages, by producer number.
+	Found []SequenceSet
+	// Complete means that the read has seen every message that the brokers had put into the topics or were about to.
+	Complete bool
+	// Dispatched has, by producer number and broker name, a message that was readable before the read began. A broker
+	// makes messages readable in the order in which it has stored them. If the read is not Complete, Dispatched therefore
+	// shows which messages it must have seen. It is nil if the read has failed.
+	Dispatched []map[string]int64
+}
+
+// NeedsReadBack reports whether an acknowledged message was not delivered to all of its subscribers, or has none.
+func (l *Ledger) NeedsReadBack() bool {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
+
+	isWaiting := func(v subscription) bool { return v.outstanding > 0 }
+	return slices.ContainsFunc(l.accounts, func(a *account) bool {
+		return a.unsubscribed.Len() > 0 || slices.ContainsFunc(a.subs, isWaiting)
+	})
+}
+
+// RecordReadBack compares the acknowledged and the received messages with those that are in the topics.
+func (l *Ledger) RecordReadBack(read *ReadBack) {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+
+	for i, a := range l.accounts {
+		var absent SequenceSet
+		union(&absent, a.acked.Minus(&read.Found[i]))
+
+		seenUntil := l.seenUntil(read, a)
+		for from, to := range absent.Minus(&a.deferred) {
+			if from < seenUntil {
+				a.gone.AddRange(from, min(to, seenUntil))
+			}
+		}
+		union(&a.unread, absent.Minus(&a.gone))
+	}
+	l.readBack = true
+
+	if read.Complete && len(l.subscribers) > 0 {
+		l.recordDisappeared(read.Found)
+	}
+}
+
+// seenUntil returns the sequence number below which a read must have seen each stored message of a producer.
+func (l *Ledger) seenUntil(read *ReadBack, a *account) int64 {
+	if read.Complete {
+		return a.next
+	}
+	if read.Dispatched == nil || a.ackedBy.Len() == 0 {
+		return 0
+	}
+
+	until := a.next
+	for broker := range eachNumber(a.ackedBy.Ranges()) {
+		until = min(until, read.Dispatched[a.producer][l.brokers[broker]]-a.maxSpan+1)
+	}
+	return until
+}
+
+// recordDisappeared marks the messages that were received but are not in stored, which is indexed by producer number.
+func (l *Ledger) recordDisappeared(stored []SequenceSet) {
 	var examples []results.Observation
 	index := map[uint64]int{} // of examples, by message number
 	for i, a := range l.accounts {
@@ -56,11 +117,16 @@ func (l *Ledger) RecordReadBack(stored []SequenceSet) {
 	for _, o := range examples {
 		l.addViolation(violation(results.KindDisappeared, "", o))
 	}
-	l.readBack = true
+	l.readAll = !l.exceedsMaxTracked()
 }
 
-// MaxReadBack is the maximum number of messages in a run whose topics can be read back.
-const MaxReadBack = 2_000_000
+// maxTracked bounds account.readFiltered.
+const maxTracked = 2_000_000
+
+// exceedsMaxTracked reports whether account.received lacks messages of some producer.
+func (l *Ledger) exceedsMaxTracked() bool {
+	return slices.ContainsFunc(l.accounts, func(a *account) bool { return a.filtered && a.next > maxTracked })
+}
 
 // SnapshotAcked returns a copy of the acknowledged sequence numbers, by producer number.
 func (l *Ledger) SnapshotAcked() []SequenceSet {
@@ -71,27 +137,6 @@ func (l *Ledger) SnapshotAcked() []SequenceSet {
 		all[i].Union(&a.acked)
 	}
 	return all
-}
-
-// AllStored reports whether every message that was received is in stored.
-func (l *Ledger) AllStored(stored []SequenceSet) bool {
-	l.callMu.Lock()
-	defer l.callMu.Unlock()
-	return !slices.ContainsFunc(l.accounts, func(a *account) bool {
-		for range a.received().Minus(&stored[a.producer]) {
-			return true
-		}
-		return false
-	})
-}
-
-// ExceedsReadBack reports whether a sequence number beyond MaxReadBack makes RecordReadBack incomplete.
-func (l *Ledger) ExceedsReadBack() bool {
-	l.callMu.Lock()
-	defer l.callMu.Unlock()
-	return slices.ContainsFunc(l.accounts, func(a *account) bool {
-		return a.filtered && slices.ContainsFunc(a.subs, func(v subscription) bool { return v.highest >= MaxReadBack })
-	})
 }
 
 // Locate returns what the ledger knows about an acknowledged message that is no longer in any queue: whether

@@ -87,7 +87,7 @@ func (w *worker) countFirst(v *subscription, e *receipt) {
 	d.Bytes, d.Priority = int(e.bytes), e.priority
 	v.received++
 	v.highest = max(v.highest, seq)
-	if a.filtered && seq < MaxReadBack {
+	if a.filtered && seq < maxTracked {
 		a.readFiltered.Add(seq)
 	}
 	switch {

@@ -223,20 +223,6 @@ func (v *subscription) recordHandlerFailure(seq int64) {
 	}
 }
 
-// AwaitsRetrySince reports whether the group may still expect a retry for a handler failure after since. The ledger keeps
-// only the time of the last failure for each producer, so the pending retry may belong to an earlier failure.
-func (l *Ledger) AwaitsRetrySince(group int, since time.Time) (awaits bool) {
-	l.callMu.Lock()
-	defer l.callMu.Unlock()
-	l.forEachSubscription(group, func(v *subscription) {
-		for range v.pendingRetries.Minus(&v.dead) {
-			awaits = awaits || v.lastFailure > since.UnixNano()
-			break
-		}
-	})
-	return awaits
-}
-
 // RecordDeadLetter records that a message is in the group's dead letter queue, so that the message does not count as
 // lost. It ignores messages that do not belong to this run.
 func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) {

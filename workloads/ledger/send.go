@@ -88,7 +88,17 @@ func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
 		subscribed = true
 		v.expected += boolToInt(!v.filterUnknown)
 	}
-	a.unchecked += boolToInt(!subscribed)
+
+	if !subscribed {
+		a.unsubscribed.Add(seq)
+	}
+	if e.delayed || a.transactional {
+		a.deferred.Add(seq)
+	}
+	if l.config.SharedTopics && at != noLocation {
+		a.ackedBy.Add(int64(at.Broker))
+	}
+	a.maxSpan = max(a.maxSpan, a.next-seq)
 	if missing && tracked && at != noLocation {
 		a.locations.Put(seq, at)
 	}

@@ -34,7 +34,8 @@ type state struct {
 
 	offsetsObserved bool              // some acknowledgement or delivery had an offset
 	conflicts       []*queueConflicts // of the queues that have any
-	readBack        bool              // the topics were searched for every received message
+	readBack        bool              // the topics were read back, so that account.gone and account.unread are known
+	readAll         bool              // the read-back has seen every stored message, so that account.disappeared is known
 }
 
 // popMember is subscriber.member for a POP group. A message that was popped and not acked is redelivered later, however
@@ -133,6 +134,8 @@ type subscriber struct {
 	contiguous bool
 	// consumedAll means that no lag was left when the run ended.
 	consumedAll bool
+	// away means that the plan kept the subscriber from consuming when the run ended.
+	away        bool
 	queues      []*queueState
 	consumption consumption // only in a run without producers
 
@@ -173,7 +176,11 @@ type account struct {
 	failedReceived, unknownReceived int64
 	visible, corrupt, early         int64
 
-	unchecked int64 // acknowledged messages that no subscriber is to receive
+	// The following sets are subsets of acked.
+	unsubscribed SequenceSet // no subscriber is to receive them
+	deferred     SequenceSet // delayed and half messages, which reach their topic at a time that the broker chooses
+	gone         SequenceSet // the read-back has proven that they are in no queue
+	unread       SequenceSet // the read-back has not found them, but they may still appear
 
 	resent  multiset // once for each time that the client sent a message again
 	resends int64
@@ -190,11 +197,16 @@ type account struct {
 	filtered       bool  // some subscriber has a filter
 	pendingRetries int64 // messages that a handler failed, and that are neither retried nor dead
 
+	transactional bool        // see Producer
+	ackedBy       SequenceSet // the indices of the brokers that have acknowledged a message; only for Config.SharedTopics
+	// maxSpan bounds the messages in flight: message n+maxSpan was sent after message n had been acknowledged.
+	maxSpan int64
+
 	delays  bool            // some message was delayed
 	byPhase []SequenceSet   // the messages that were sent
 	sender  *generatorState // nil until a send is reported
 	topic   *topicRings
-	// readFiltered has the received messages below MaxReadBack. The set is maintained only if filtered is set, because
+	// readFiltered has the received messages below maxTracked. The set is maintained only if filtered is set, because
 	// seen then includes messages that were not received.
 	readFiltered SequenceSet
 }
@@ -231,7 +243,6 @@ type subscription struct {
 	furtherRetries      map[int64]int // how often the handler failed again before the first retry arrived
 	allowedRedeliveries SequenceSet   // POP messages revived after the event that ends at allowedUntil
 	allowedUntil        int64
-	lastFailure         int64 // when a handler last failed (Unix nanoseconds)
 }
 
 // queueState is what a subscriber received from one queue.

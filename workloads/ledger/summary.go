@@ -7,10 +7,8 @@ import (
 )
 
 // summarize computes the result. A message is missing if it was acknowledged and never received, or if its handler
-// failed and the message was neither retried nor found in the dead letter queue. A missing message is lost if its
-// subscriber had consumed everything, or was more than maxOvertaking offsets past the message in its queue. Otherwise
-// the message counts as not reached. No message is lost if part of a journal is missing, because that journal's
-// generator may have received any message.
+// failed and the message was neither retried nor found in the dead letter queue. A missing message is lost if there is
+// evidence for that (see isLost), and is otherwise left.
 func (s *state) summarize() results.Ledger {
 	f := newSummarizer(s)
 	f.countUnclaimed()
@@ -126,6 +124,7 @@ func (f *summarizer) addAccount(a *account) {
 	f.out.OffsetsCompared += a.offsetsCompared
 	f.mismatches += a.mismatched.Len()
 	f.disappeared += a.disappeared.Len()
+	f.addUnsubscribed(a)
 	if !f.s.interim {
 		f.out.Unknown += max(0, a.inFlight()) // more results than sends must remain visible as an imbalance
 	}
@@ -145,8 +144,23 @@ func (a *account) addOutcomes(out *results.Ledger) {
 	out.Visible += a.visible
 	out.Corrupt += a.corrupt
 	out.Early += a.early
-	out.Unchecked += a.unchecked
 	out.Resent += a.resends
+}
+
+// addUnsubscribed counts the messages that no subscriber is to receive. Only the read-back can check them.
+func (f *summarizer) addUnsubscribed(a *account) {
+	if !f.s.readBack {
+		f.out.Unchecked += a.unsubscribed.Len()
+		return
+	}
+
+	for from, to := range a.unread.And(&a.unsubscribed) {
+		f.out.Unchecked += to - from
+	}
+	for seq := range eachNumber(a.gone.And(&a.unsubscribed)) {
+		f.out.LostUnsubscribed++
+		f.addViolation(violation(results.KindLost, "", results.Observation{Producer: int(a.producer), Sequence: seq, Queue: -1, Offset: -1}))
+	}
 }
 
 func (a *account) inFlight() int64 {
@@ -187,37 +201,78 @@ func (f *summarizer) reportSkipped(a *account, v *subscription, seq int64) {
 	}
 }
 
-// classify counts a missing message as not reached or lost. It returns false instead if a rewind skipped the message.
+// classify counts a missing message as lost or left. It returns false instead if a rewind skipped the message.
 func (f *summarizer) classify(a *account, v *subscription, g *results.GroupLedger, sequence int64) bool {
 	sub := f.s.subscribers[v.subscriberIndex]
-	out := sub.messageViolation(results.KindLost, int(a.producer), sequence)
-	passed := false
+	missing := sub.messageViolation(results.KindLost, int(a.producer), sequence)
+
+	var q *queueState
 	if p, ok := a.locations.Get(sequence); ok && int(p.Broker) < len(f.s.brokers) {
-		out.Broker, out.Queue, out.Offset = f.s.brokers[p.Broker], int(p.Queue), p.Offset
-		if q := f.queueAt(v.subscriberIndex, p); q != nil {
-			if f.s.offsetsObserved && q.received.Has(p.Offset) && !v.seen.Has(sequence) {
-				f.reportReplaced(sub, out)
-			}
-			if q.skipped.Has(p.Offset) {
-				return false
-			}
-			// A message without an offset may not be in its queue yet, and a retry comes through another topic, so the
-			// group's position in the queue proves nothing in these two cases.
-			passed = p.Offset >= 0 && !v.pendingRetries.Has(sequence) && q.highest > p.Offset+maxOvertaking && sub.member != popMember
-		}
+		missing.Broker = f.s.brokers[p.Broker]
+		missing.Queue = int(p.Queue)
+		missing.Offset = p.Offset
+		q = f.queueAt(v.subscriberIndex, p)
 	}
-	wasSent := v.sentAtRewind == nil || sequence < *v.sentAtRewind
-	if out.Offset < 0 && wasSent && f.unclaimed[v.subscriberIndex] > 0 && !v.pendingRetries.Has(sequence) {
-		f.unclaimed[v.subscriberIndex]--
+	if q != nil && f.s.offsetsObserved && q.received.Has(missing.Offset) && !v.seen.Has(sequence) {
+		f.reportReplaced(sub, missing)
+	}
+
+	// A rewind explains why a message was not delivered, but not why it is gone.
+	if !a.gone.Has(sequence) && f.takeSkip(v, q, sequence, missing.Offset) {
 		return false
 	}
-	if !f.complete && !f.s.interim || !passed && !sub.consumedAll {
-		g.Left++
+	if f.isLost(a, v, q, sequence, missing.Offset) {
+		g.Lost++
+		f.addViolation(missing)
 		return true
 	}
-	g.Lost++
-	f.addViolation(out)
+
+	g.Left++
+	if sub.away && f.wasFound(a, sequence) {
+		g.LeftAsPlanned++
+	}
 	return true
+}
+
+// takeSkip reports whether a rewind has skipped a missing message. q is nil and offset is -1 if they are not known. Such a
+// message uses up one of the skipped offsets that belong to no known message.
+func (f *summarizer) takeSkip(v *subscription, q *queueState, sequence, offset int64) bool {
+	if q != nil && q.skipped.Has(offset) {
+		return true
+	}
+
+	wasSent := v.sentAtRewind == nil || sequence < *v.sentAtRewind
+	if offset >= 0 || !wasSent || f.unclaimed[v.subscriberIndex] == 0 || v.pendingRetries.Has(sequence) {
+		return false
+	}
+	f.unclaimed[v.subscriberIndex]--
+	return true
+}
+
+// isLost reports whether there is evidence that a missing message will never be delivered. The evidence is that the
+// read-back has proven the message gone, or that the subscriber has moved past a message that was in its queue.
+func (f *summarizer) isLost(a *account, v *subscription, q *queueState, sequence, offset int64) bool {
+	sub := f.s.subscribers[v.subscriberIndex]
+	switch {
+	case !f.complete && !f.s.interim: // a generator that died may have received the message
+		return false
+	case v.pendingRetries.Has(sequence): // a retry comes through another topic, at a time that the broker chooses
+		return false
+	case a.gone.Has(sequence):
+		return true
+	case sub.member == popMember: // the group may still get a message that it has moved past
+		return false
+	case q != nil && offset >= 0 && q.highest > offset+maxOvertaking:
+		return true
+	case f.s.readBack:
+		return sub.consumedAll && f.wasFound(a, sequence)
+	}
+	return sub.consumedAll && !a.deferred.Has(sequence)
+}
+
+// wasFound reports whether the read-back has found an acknowledged message.
+func (f *summarizer) wasFound(a *account, sequence int64) bool {
+	return f.s.readBack && !a.gone.Has(sequence) && !a.unread.Has(sequence)
 }
 
 func (f *summarizer) addViolation(v results.Violation) {
@@ -292,6 +347,7 @@ func (r *rewind) highestReplayed() int64 {
 func (f *summarizer) finish() {
 	f.countConsistency()
 	splitQueueIDs(f.out.Violations)
+	f.out.Lost = f.out.LostUnsubscribed
 	for i := range f.out.Groups {
 		g := &f.out.Groups[i]
 		g.Duplicated -= g.Copies
@@ -306,6 +362,7 @@ func (f *summarizer) finish() {
 		f.out.NotReplayed += g.NotReplayed
 		f.out.Dead += g.Dead
 		f.out.Left += g.Left
+		f.out.LeftAsPlanned += g.LeftAsPlanned
 		f.out.NotReached += g.NotReached
 	}
 	if f.out.Duplicated == 0 { // a copy is listed as a duplicate if it is imported before its resend
@@ -385,7 +442,7 @@ func (l *Ledger) Interim() (results.Ledger, error) {
 }
 
 // Finish returns the final result; see state.summarize for what counts as lost. consumedAll says for each group whether
-// the group had consumed everything. More entries may be imported afterwards.
+// the target reported that it has nothing more for the group, after the read-back if there was one. More entries may be imported afterwards.
 func (l *Ledger) Finish(consumedAll []bool) results.Ledger {
 	out := l.finish(func(sub int) bool { return consumedAll[l.subscribers[sub].group] })
 	l.markUnordered(out.Groups)

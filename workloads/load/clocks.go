@@ -95,9 +95,8 @@ func (co *coordinator) unknownTiming() results.UnknownTiming {
 	_, hasLevels := co.cfg.Broker["messageDelayLevel"]
 	sendsTimes := co.plan.Uses(workloads.Timers) || levels && (co.layout.AlwaysPops || !hasLevels)
 	return results.UnknownTiming{
-		DelayLevels:      levels && co.layout.IsUnknown("messageDelayLevel"),
-		TransactionCheck: co.plan.Uses(workloads.Transactions) && co.layout.IsUnknown("transactionTimeOut", "transactionCheckInterval"),
-		Clock:            sendsTimes && co.cfg.External && !co.targetClock.known,
+		DelayLevels: levels && co.layout.IsUnknown("messageDelayLevel"),
+		Clock:       sendsTimes && co.cfg.External && !co.targetClock.known,
 	}
 }
 

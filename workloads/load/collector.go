@@ -261,15 +261,29 @@ func (c *collector) updateInterim() {
 	c.lastInterim, c.nextInterim = c.clock.Timestamp(), began.Add(ledgerSaveFactor*c.clock.Since(began))
 }
 
-// excuseSendErrors marks the beginning of a planned fault, and returns a function that marks its end.
-func (c *collector) excuseSendErrors(sendTimeout time.Duration) (end func()) {
-	c.view(func(a *accounting.Aggregator) {
-		c.round(observation.Request{Tallies: true})
-		a.Collect(false, c.judge.AddWindow)
-		c.judge.AddInterval(a.TakeSends()) // sends before the fault are not excused
-		c.judge.BeginFault()
-	})
-	return func() { c.view(func(*accounting.Aggregator) { c.judge.EndFault(c.clock.Elapsed() + sendTimeout) }) }
+// beginFault tells the judge that a planned fault begins, and returns a function that tells it that the fault is over. broker
+// is as for judge.Judge.BeginFault.
+func (c *collector) beginFault(broker string) (end func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.passSendsToJudge()
+	endFault := c.judge.BeginFault(broker)
+
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+
+		c.passSendsToJudge()
+		endFault()
+	}
+}
+
+// passSendsToJudge gives the judge the sends that have ended so far in the current interval. The caller holds c.mu.
+func (c *collector) passSendsToJudge() {
+	c.round(observation.Request{Tallies: true})
+	c.accounting.Collect(false, c.judge.AddWindow)
+	c.judge.AddInterval(c.accounting.TakeSends())
 }
 
 // requestFailed records the error of one of the coordinator's own requests.
@@ -279,11 +293,16 @@ func (co *coordinator) requestFailed(op driver.Op, err error) {
 	}
 }
 
-// finish closes the collector, writes what remains, and returns the measurements; see accounting.Aggregator.Finish.
-func (c *collector) finish(consumedAll []bool) (*judge.Case, *judge.Evidence) {
-	c.close()
+// finish writes what remains after close, and returns the measurement; see accounting.Aggregator.Finish.
+func (c *collector) finish(consumedAll []bool) *judge.Measurement {
 	measured, evidence := c.accounting.Finish(consumedAll, c.end.isAborted())
-	measured.Run.Nodes, measured.Run.Replication = c.samplers.usage.Nodes(), c.samplers.slaves.summary()
-	evidence.WriteErr = c.out.finish(c.accounting)
-	return measured, evidence
+	measured.Run.Nodes = c.samplers.usage.Nodes()
+	measured.Run.Replication = c.samplers.slaves.summary()
+
+	// An error during the load has stopped the run, and is its cause already.
+	if err := c.out.finish(c.accounting); err != nil && !c.end.isAborted() {
+		failure := i18n.Coded("results.writeFailedAtEnd", "the final results could not be written (%v)", err)
+		evidence.Failures = append(evidence.Failures, failure.Advise("advice.space", "free disk space or choose another --out"))
+	}
+	return &judge.Measurement{Case: *measured, Evidence: *evidence, Judge: c.judge}
 }

@@ -47,6 +47,7 @@ type coordinator struct {
 	earlierRuns []uint64 // see Config.EarlierRuns
 	created     createdResources
 	targetClock targetClock
+	readFrom    topicOffsets // where the read-back of a client-only run begins; nil if the run cannot read
 
 	events        eventLog
 	live          *liveLog
@@ -54,7 +55,7 @@ type coordinator struct {
 	deadLetters   deadLetterPoll
 	end           *ending
 	nodeDeath     *results.Fault
-	consumersIdle bool          // there was no delivery in the last idleAfter of the drain
+	receiving     bool          // there was a delivery in the last idleAfter of the drain
 	clientsClosed chan struct{} // closed when the last delivery has been accounted for
 }
 
@@ -88,14 +89,14 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 	return co
 }
 
-func (co *coordinator) run(ctx context.Context) (r *results.Run, err error) {
+func (co *coordinator) run(ctx context.Context) (m *judge.Measurement, err error) {
 	if co.cfg.ShowErrors != nil {
 		defer startErrorFeed(&co.collector.errors, co.protocol, co.cfg.ShowErrors)()
 	}
 	defer func() {
 		leftovers := co.removeCreated()
-		if !leftovers.IsZero() && r != nil {
-			r.Verdict.AddReasons(leftovers)
+		if m != nil {
+			m.Notes = append(m.Notes, leftovers)
 		} else if !leftovers.IsZero() {
 			err = i18n.Errorf("%w; %s", err, leftovers)
 		}
@@ -129,12 +130,7 @@ func (co *coordinator) run(ctx context.Context) (r *results.Run, err error) {
 	co.collector.awaitFinalReports()
 	close(co.clientsClosed)
 	acting.Wait()
-	if r = co.conclude(ctx); co.end.isAborted() || r.Ledger.Foreign > 0 {
-		if err := co.restorePopped(); err != nil {
-			r.Verdict.AddReasons(i18n.MessageOf(err))
-		}
-	}
-	return r, nil
+	return co.gatherEvidence(ctx), nil
 }
 
 // startLoad sets when the load begins, here and in all generators.
@@ -243,29 +239,66 @@ func (co *coordinator) stopGenerators() {
 	_ = co.generators.each(func(g *link) error { return g.Stop(context.Background(), grace) })
 }
 
-// conclude queries the target for the state of the remaining messages, and returns the result.
-func (co *coordinator) conclude(ctx context.Context) *results.Run {
-	consumedAll := co.fetchFinalLag()
+// gatherEvidence finds out what has become of the remaining messages and whether the brokers still serve, and returns the
+// measurement. The timeline ends first, so that these requests do not count as the work of the load.
+func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	var outages []results.Outage
 	var totals map[string]results.OutageTotals
 	co.collector.view(func(a *accounting.Aggregator) { outages, totals = a.FinishOutages() })
-	readBackErr := co.readBack(ctx, outages)
-	measured, evidence := co.collector.finish(consumedAll)
-	run := measured.Run
-	if run.Events, run.Faults = co.events.results(); co.nodeDeath != nil {
+	co.collector.close()
+
+	// The lag is read after the read-back, so that it includes every message that the read-back has found. The probe comes
+	// last, because its messages add to the lag.
+	groups := co.inspectGroups()
+	readErr := co.readBack(ctx, outages)
+	consumedAll, lagErr := co.fetchFinalLag()
+	end := co.inspectBrokers(ctx, outages, lagErr != nil || isReadFailure(readErr))
+
+	m := co.collector.finish(consumedAll)
+	run := m.Run
+	run.Events, run.Faults = co.events.results()
+	if co.nodeDeath != nil {
 		run.Faults = append(run.Faults, *co.nodeDeath)
 	}
 	run.Outages, run.OutageTotals = outages, totals
 	labelOutages(run)
 	co.generators.describeClocks(co.clock, run.Generators)
-	for _, g := range co.groups {
-		evidence.WaitedInVain = append(evidence.WaitedInVain, co.waitedInVain(g))
+
+	m.Driver = co.cfg.DriverName
+	m.Abort = co.end.cause()
+	m.Stopped = co.clock.StoppedAt()
+	m.End = end
+	m.Groups = groups
+	m.Receiving = co.receiving
+	m.CannotRead = !co.canReadBack() || driver.IsSetupError(readErr)
+	m.Expired = errors.Is(readErr, errExpired)
+	if isReadFailure(readErr) {
+		m.ReadBackErr = readErr
 	}
-	if co.checksDisappeared() {
-		evidence.ReadBackErr = readBackErr
+	m.TargetNotes = co.events.notes
+	m.Notes = co.clientOnlyNotes()
+	return m
+}
+
+// inspectGroups reads the dead letter queues for the last time, and tells the ledger which groups the plan keeps from
+// consuming at the end.
+func (co *coordinator) inspectGroups() []judge.GroupEvidence {
+	co.deadLetters.reading.Lock()
+	defer co.deadLetters.reading.Unlock()
+
+	all := make([]judge.GroupEvidence, len(co.groups))
+	if co.nodeDeath != nil {
+		return all
 	}
-	evidence.Driver, evidence.Abort, evidence.Stopped = co.cfg.DriverName, co.end.cause(), co.clock.StoppedAt()
-	evidence.TargetNotes, evidence.Limitations = co.events.notes, co.clientOnlyNotes()
-	co.collector.judge.Conclude(measured, evidence)
-	return run
+
+	end := co.clock.StoppedAt()
+	for i, unread := range co.readDeadLetters() {
+		all[i] = judge.GroupEvidence{Shared: co.groups[i].sharing.shared.Load(), DeadLettersUnread: unread}
+		co.collector.view(func(a *accounting.Aggregator) {
+			if a.ConsumingSince(i, end) > end {
+				a.Ledger.MarkAway(i)
+			}
+		})
+	}
+	return all
 }

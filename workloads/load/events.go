@@ -16,12 +16,13 @@ import (
 
 // eventLog records events and faults.
 type eventLog struct {
-	mu      sync.Mutex
-	events  []results.Event
-	faults  []watchedFault // in the order in which they ended
-	notes   []i18n.Message // findings about the target, for the verdict; the measurement stays valid
-	running sync.WaitGroup
-	done    atomic.Bool // all events of the plan are over
+	mu             sync.Mutex
+	events         []results.Event
+	faults         []watchedFault // in the order in which they ended
+	notes          []i18n.Message // findings about the target, for the verdict; the measurement stays valid
+	down, leftDown []string       // as in judge.EndState
+	running        sync.WaitGroup
+	done           atomic.Bool // all events of the plan are over
 }
 
 // runEvents starts each event at its time, in its own goroutine, so that a slow event does not delay the next. Faults are

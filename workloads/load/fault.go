@@ -91,8 +91,11 @@ func (co *coordinator) scheduleFault(ctx context.Context, at time.Duration, f *f
 		}
 		waited := co.awaitInSyncSlave(ctx, &target)
 		err = co.injectFault(ctx, f, target, max(at, co.clock.Elapsed()+faultLead/2))
+		if errors.Is(err, errLeftDown) {
+			return i18n.MessageOf(err), nil
+		}
 		if _, ok := errors.AsType[profiles.RecoveryError](err); ok {
-			return co.recordFailedRecovery(ev, err), nil
+			return co.recordFailedRecovery(ev, target.Name, err), nil
 		}
 		if faults.SelectsAll(f.Target) {
 			return i18n.Coded("fault.allRecovered", "%s are back", i18n.Term(f.Target)).And(waited), err
@@ -103,16 +106,46 @@ func (co *coordinator) scheduleFault(ctx context.Context, at time.Duration, f *f
 
 // recordFailedRecovery notes for the verdict that a node did not start on its damaged data. The run continues without
 // the node.
-func (co *coordinator) recordFailedRecovery(ev results.Event, err error) i18n.Message {
+func (co *coordinator) recordFailedRecovery(ev results.Event, node string, err error) i18n.Message {
 	finding := i18n.Coded("fault.recoveryFailed", "a node did not recover from %v", err)
 	co.announce(ev, i18n.Coded("live.staysDown", "a node did not start again"))
 	co.events.mu.Lock()
 	defer co.events.mu.Unlock()
 	co.events.notes = append(co.events.notes, finding)
+	co.events.down = append(co.events.down, node)
 	return finding
 }
 
-var errTooLate = i18n.CodedErrorf("fault.tooLate", "the run ended before the fault was injected")
+var (
+	errTooLate  = i18n.CodedErrorf("fault.tooLate", "the run ended before the fault was injected")
+	errLeftDown = i18n.CodedErrorf("fault.leftDown", "the fault lasted until the end of the run")
+)
+
+// brokersOf returns the names of the brokers that the node of a fault belongs to. There are none for a name server, a
+// controller or a proxy.
+func (co *coordinator) brokersOf(node string) (names []string) {
+	for _, n := range co.cfg.Nodes() {
+		if n.Role == profiles.RoleBroker && (n.Name == node || faults.SelectsAll(node)) {
+			names = append(names, n.Group)
+		}
+	}
+	return names
+}
+
+// affectedBroker returns the broker on which a fault of a node can cause errors, or results.Unattributed for any. The
+// clients of a system without routes do not tell its brokers apart.
+func (co *coordinator) affectedBroker(node string) string {
+	if names := co.brokersOf(node); len(names) == 1 && co.admin.routes != nil {
+		return names[0]
+	}
+	return results.Unattributed
+}
+
+func (d *eventLog) addLeftDown(brokers []string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.leftDown = append(d.leftDown, brokers...)
+}
 
 // injectFault injects f at a time of the run and returns when the fault is over. The fault's effects are watched for
 // longer, in the background. Consumers may receive again what they had not committed, so the ledger is told to expect
@@ -137,9 +170,10 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 	}
 	resolved := *f
 	resolved.Target = target.Name
-	defer co.collector.excuseSendErrors(co.layout.MaxSendTimeout())()
+	endFault := co.collector.beginFault(co.affectedBroker(target.Name))
 	effect, err := co.cfg.Faults.Fault(ctx, resolved)
 	if err != nil {
+		endFault()
 		stop()
 		return err
 	}
@@ -149,6 +183,12 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 		co.live.undoFault(live, co.clock.Elapsed())
 	}
 	lasted := co.clock.Since(effect.At)
+	if err != nil && co.clock.IsStopped() && lasted < f.For {
+		co.events.addLeftDown(co.brokersOf(target.Name))
+		err = errLeftDown
+	} else {
+		endFault()
+	}
 	co.expectRedelivery(1)
 	co.events.running.Go(func() {
 		co.awaitRecovery(watch)

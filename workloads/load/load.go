@@ -28,6 +28,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads/judge"
 	"rmqbench/workloads/load/internal/clock"
 	"rmqbench/workloads/load/internal/generator"
 	"rmqbench/workloads/load/internal/layout"
@@ -64,8 +65,6 @@ type Config struct {
 
 	// Proxied says that the load goes through proxies, which accept only messages of a topic's type.
 	Proxied bool
-	// DiscardsCommits says that the proxies discard commits, so that each transaction ends at the broker's check.
-	DiscardsCommits bool
 
 	// AbortAfter stops the run when most sends have failed for this long outside planned faults. Zero disables this check.
 	AbortAfter time.Duration
@@ -79,7 +78,7 @@ type Config struct {
 	// External says that the run has not started the target, which may have other users and another clock than this machine.
 	External bool
 
-	// Generators, if not empty, generate the load, and Run coordinates them. Driver then starts no clients.
+	// Generators, if not empty, generate the load, and Run coordinates them. Driver then starts only the probe.
 	Generators []Generator
 	// Shard is the part of the load that Serve generates. It is zero for Run.
 	Shard Shard
@@ -101,7 +100,7 @@ type Config struct {
 	// must not block.
 	Measuring func(context.Context)
 
-	// Sampler observes the nodes for the diagnosis, and Notice receives the findings about the routes before the load. Both
+	// Sampler observes the nodes for the diagnosis, and Notice receives remarks before and after the load. Both
 	// may be nil.
 	Sampler Sampler
 	Notice  func(i18n.Message)
@@ -120,13 +119,24 @@ type Shard struct{ Index, Of int }
 // Clock is a run's source of time.
 type Clock = clock.Clock
 
-// Run executes the plan and returns what it measured. The caller fills in the run's ID, tool, workload, profile, driver and
-// environment. Run returns an error only if the run could not start, for example because Admin lacks an interface that the
-// plan needs.
-//
-// Run ends early when ctx ends, a node dies, the sink fails or a threshold stops the run. The status is then "incomplete",
-// and the result has what was measured until then. All goroutines have ended when Run returns.
+// Run is Measure, followed by the verdict.
 func Run(ctx context.Context, cfg Config) (*results.Run, error) {
+	m, err := Measure(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+
+	m.Conclude()
+	return m.Run, nil
+}
+
+// Measure executes the plan and returns what it measured, without a verdict, so that the caller can add evidence of its own.
+// The caller fills in the run's ID, tool, workload, profile, driver and environment. Measure returns an error only if the
+// run could not start, for example because Admin lacks an interface that the plan needs.
+//
+// Measure ends early when ctx ends, a node dies, the sink fails or a threshold stops the run. The result then has what was
+// measured until then. All goroutines have ended when Measure returns.
+func Measure(ctx context.Context, cfg Config) (*judge.Measurement, error) {
 	l, err := cfg.complete()
 	if err != nil {
 		return nil, err

@@ -29,6 +29,11 @@ type routeState struct {
 // lacksBroker reports whether a broker has left the route and has not returned.
 func (r *routeState) lacksBroker() bool { return len(r.masters) < len(r.last) }
 
+// absentBrokers returns the brokers that have left the route and have not returned.
+func (r *routeState) absentBrokers() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.last)), func(broker string) bool { return r.masters[broker] != "" })
+}
+
 // watchRoute records the changes in the route of the first producer's topic, until ctx ends.
 func (co *coordinator) watchRoute(ctx context.Context) {
 	if co.admin.routes == nil || len(co.plan.Producers) == 0 {

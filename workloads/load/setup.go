@@ -98,6 +98,7 @@ func (co *coordinator) setup(ctx context.Context) error {
 	}
 	for _, step := range []func(context.Context) error{
 		co.checkMembers, co.preflight, co.checkBrokers, co.announceTopology, co.confirmSending, co.checkBacklogs, co.skipToEnd,
+		co.findTopicEnds,
 	} {
 		if err := step(ctx); err != nil {
 			return err

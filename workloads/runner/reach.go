@@ -147,7 +147,6 @@ func (r *run) checkProxyFeatures(ctx context.Context, endpoints []string) error 
 		return slices.ContainsFunc(endpoints, func(address string) bool { return client.ProxyLacks(ctx, address, f) })
 	}
 	if r.Plan.Uses(workloads.Transactions) && lacks(workloads.Requests) {
-		r.discardsCommits = true
 		r.warn(i18n.Coded("proxy.slowCommit", "Java's proxy discards the commits of remoting clients, so a transaction "+
 			"ends only when the broker checks it: let the drain phase outlast transactionCheckInterval, or use a gRPC driver"))
 	}

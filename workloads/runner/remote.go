@@ -15,6 +15,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads/judge"
 )
 
 // Remote is a coordinator in another process, which can reach a target that this process cannot reach; see
@@ -167,11 +168,8 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 		remote.fleet.lost = remote.explain(abort, *end.Lost, err)
 		return remote.fleet.lost
 	case v.Status == results.Incomplete:
-		reasons := v.Messages()
-		remote.fleet.lost = remote.explain(abort, *end.Lost, reasons[0].Err())
-		reasons[0] = i18n.MessageOf(remote.fleet.lost)
-		v.Reasons, v.ReasonCodes = nil, nil
-		v.AddReasons(reasons...)
+		remote.fleet.lost = remote.explain(abort, *end.Lost, v.Cause().Err())
+		judge.Unfinished(&mirrored, i18n.MessageOf(remote.fleet.lost))
 	}
 	return err
 }

@@ -23,6 +23,7 @@ import (
 	"rmqbench/workloads/calibrate"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/judge"
 	"rmqbench/workloads/load"
 	"rmqbench/workloads/sampling"
 )
@@ -52,16 +53,16 @@ type run struct {
 	observer Observer
 	shared   *SharedTarget // keeps the target up for other workloads; nil if the run owns its target
 
-	dir             string
-	id              string       // set only if a Remote has chosen the ID
-	suffix          string       // random; distinguishes runs that start in the same second
-	result          *results.Run // what is known so far
-	writer          *results.Writer
-	log             *slog.Logger
-	logFile         *os.File       // the file behind log; generators append their lines to it
-	owner           *dirlock.Lock  // held while the nodes have temporary data
-	found           []i18n.Message // warnings about the running target
-	discardsCommits bool           // see load.Config
+	dir         string
+	id          string       // set only if a Remote has chosen the ID
+	suffix      string       // random; distinguishes runs that start in the same second
+	result      *results.Run // what is known so far
+	writer      *results.Writer
+	log         *slog.Logger
+	logFile     *os.File           // the file behind log; generators append their lines to it
+	owner       *dirlock.Lock      // held while the nodes have temporary data
+	found       []i18n.Message     // warnings about the running target
+	measurement *judge.Measurement // of result; nil unless this process has coordinated the load
 }
 
 // warn shows a warning about the running target, and keeps it for the verdict.
@@ -99,11 +100,21 @@ func (r *run) execute(ctx context.Context) (*results.Record, error) {
 	if r.Options.Pprof && len(r.result.Phases) > 0 {
 		r.observer.Note(describePprof(r.dir))
 	}
-	if problem != nil {
-		r.result.Verdict.Status = results.Incomplete // must agree with the exit code
-		r.result.Verdict.AddReasons(i18n.MessageOf(problem))
-	}
+	r.conclude(problem)
 	return r.finish(problem)
+}
+
+// conclude has the judge give the verdict. problem is what has gone wrong around the measurement, or nil.
+func (r *run) conclude(problem error) {
+	switch {
+	case r.measurement != nil:
+		if problem != nil {
+			r.measurement.Failures = append(r.measurement.Failures, i18n.MessageOf(problem))
+		}
+		r.measurement.Conclude()
+	case problem != nil:
+		judge.Unfinished(r.result, i18n.MessageOf(problem))
+	}
 }
 
 // withLog calls measure while r.log is open.
@@ -155,9 +166,7 @@ func (r *run) finish(problem error) (*results.Record, error) {
 		if err != nil {
 			rec = &results.Record{Dir: r.dir}
 		}
-		v := &r.result.Verdict
-		v.Status, v.Result = results.Incomplete, results.ResultIncomplete
-		v.AddReasons(i18n.MessageOf(unsaved))
+		r.conclude(unsaved)
 		rec.Run, rec.Recovered = results.WithoutSecrets(*r.result), false
 	case err != nil:
 		return nil, errors.Join(problem, i18n.Errorf("reading the result back: %w", err))
@@ -342,7 +351,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	measured, err := r.generate(ctx, cluster, load.Config{
 		Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Broker: timing, External: r.Profile.Kind == profiles.External,
 		RunID: r.targetRunID(), Isolate: !r.Profile.ClientOnly() && (r.Profile.Kind == profiles.External || r.shared != nil),
-		DriverName: r.result.Driver, Proxied: r.Profile.UsesProxy(), DiscardsCommits: r.discardsCommits,
+		DriverName: r.result.Driver, Proxied: r.Profile.UsesProxy(),
 		Namespace: r.Profile.Namespace, ClientOnly: r.Profile.ClientOnly(), Preflight: preflight,
 		SharedGroups: r.sharedGroups(), EarlierRuns: r.Options.History.add(r.targetRunID()), Confirm: r.confirmSending,
 		Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward,
@@ -357,9 +366,9 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		r.warn(i18n.Coded("proxy.bareNames", "the topics were not found with the prefix %s%%, so the run used its topics and groups "+
 			"without it; Apache's proxies then ignore the namespace: check its spelling", r.Profile.Namespace))
 	}
-	if shared := r.sharedGroups(); len(shared) > 0 && measured.Ledger.Foreign > 0 {
+	if shared := r.sharedGroups(); len(shared) > 0 && measured.Run.Ledger.Foreign > 0 {
 		r.found = append(r.found, i18n.Coded("group.consumedForeign", "%d messages that the run did not send were received; "+
-			"allowSharedGroups lets it consume them in %s", measured.Ledger.Foreign, results.ListNames(shared)))
+			"allowSharedGroups lets it consume them in %s", measured.Run.Ledger.Foreign, results.ListNames(shared)))
 	}
 	if exit := exits.firstExit(0); exit != nil && len(exit.Last) > 0 {
 		r.observer.Note(i18n.Sprintf("%s printed last:", exit.Node.Name))
@@ -421,13 +430,15 @@ func (r *run) targetRunID() string {
 }
 
 // adoptMeasured makes the engine's record the result, and fills in what the engine does not know.
-func (r *run) adoptMeasured(measured *results.Run) {
-	known := r.result
+func (r *run) adoptMeasured(m *judge.Measurement) {
+	known, measured := r.result, m.Run
 	known.Profile.Unknown = measured.Profile.Unknown
 	measured.Schema, measured.ID, measured.Tool, measured.Workload = known.Schema, known.ID, known.Tool, known.Workload
 	measured.Profile, measured.Driver, measured.Environment, measured.Calibration = known.Profile, known.Driver,
 		known.Environment, known.Calibration
 	measured.Nodes = mergeNodeSettings(measured.Nodes, known.Nodes)
-	measured.Verdict.AddReasons(slices.Concat(r.Warnings, r.found)...)
+
+	m.Notes = slices.Concat(m.Notes, r.Warnings, r.found)
+	r.measurement = m
 	r.result = measured
 }

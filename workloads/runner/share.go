@@ -9,6 +9,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/internal/rpc"
+	"rmqbench/workloads/judge"
 	"rmqbench/workloads/load"
 )
 
@@ -20,10 +21,9 @@ type assignment struct {
 	Index      int // of this generator
 
 	// These are as in load.Config.
-	RunID           string
-	Isolate         bool
-	DiscardsCommits bool
-	Broker          map[string]string
+	RunID   string
+	Isolate bool
+	Broker  map[string]string
 }
 
 // The coordinator calls beginMethod before each run and endMethod after it. In between, the load engines of the
@@ -38,7 +38,7 @@ const (
 const endTimeout = 30 * time.Second
 
 // generate runs the load like load.Run, on the generators of the job's fleet if the job has a fleet.
-func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.Config) (*results.Run, error) {
+func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.Config) (*judge.Measurement, error) {
 	fleet := r.Options.Fleet
 	if fleet == nil {
 		return r.runEngine(ctx, cluster, cfg)
@@ -50,7 +50,7 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 	job.Profile.AdminAccess = profiles.Access{} // generators send no admin requests
 	a := assignment{
 		Job: job, Addresses: r.entryPoints(cluster), Generators: len(fleet.generators),
-		RunID: cfg.RunID, Isolate: cfg.Isolate, DiscardsCommits: cfg.DiscardsCommits, Broker: cfg.Broker,
+		RunID: cfg.RunID, Isolate: cfg.Isolate, Broker: cfg.Broker,
 	}
 	defer r.endGenerators()
 	if err := load.CallAll(fleet.generators, func(i int, conn *rpc.Conn) error {
@@ -69,8 +69,8 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 	return r.runEngine(ctx, cluster, cfg)
 }
 
-// runEngine calls load.Run, and saves pprof profiles if the job asks for them.
-func (r *run) runEngine(ctx context.Context, cluster profiles.Cluster, cfg load.Config) (*results.Run, error) {
+// runEngine calls load.Measure, and saves pprof profiles if the job asks for them.
+func (r *run) runEngine(ctx context.Context, cluster profiles.Cluster, cfg load.Config) (*judge.Measurement, error) {
 	if r.Options.Pprof {
 		p := &profiler{cluster: cluster, dir: filepath.Join(r.dir, results.PprofDir), note: func(text i18n.Message) {
 			r.log.Warn(text.Text)
@@ -79,7 +79,7 @@ func (r *run) runEngine(ctx context.Context, cluster profiles.Cluster, cfg load.
 		cfg.Measuring = func(measuring context.Context) { p.start(measuring, r.Job) }
 		defer p.recording.Wait()
 	}
-	return load.Run(ctx, cfg)
+	return load.Measure(ctx, cfg)
 }
 
 func (r *run) endGenerators() {

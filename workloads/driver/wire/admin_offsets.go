@@ -1,7 +1,10 @@
 package wire
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -50,6 +53,10 @@ func (a *Admin) eachQueue(ctx context.Context, r *route, f func(routedQueue, pro
 
 // committedOffset returns the group's offset in q, -1 if it has none.
 func (a *Admin) committedOffset(ctx context.Context, q routedQueue, group string) (int64, error) {
+	if group == "" {
+		return -1, nil
+	}
+
 	at, err := a.Node(q.Addr).CommittedOffset(ctx, group, q.MessageQueue)
 	if protocol.IsResponseError(err, protocol.RespQueryNotFound) {
 		return -1, nil
@@ -247,7 +254,7 @@ func (a *Admin) pull(ctx context.Context, group string, q routedQueue, at int64,
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	resp, err := a.client.Invoke(ctx, q.Addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
-		ConsumerGroup: group, Topic: q.Topic, QueueID: q.QueueID, QueueOffset: at, MaxMsgNums: n,
+		ConsumerGroup: cmp.Or(group, protocol.ToolsGroup), Topic: q.Topic, QueueID: q.QueueID, QueueOffset: at, MaxMsgNums: n,
 		SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag, BrokerName: q.BrokerName,
 	}})
 	if err == nil && !isPullResult(resp.Status) {
@@ -290,17 +297,69 @@ func (a *Admin) Stored(ctx context.Context, topic string, q driver.Queue, offset
 	return at, found, err
 }
 
-// Messages calls f for the messages of topic on its masters, up to the end of each queue at the time of the
-// call.
+// Messages implements driver.TopicReader.
 func (a *Admin) Messages(ctx context.Context, topic string, f func(*driver.Received)) error {
-	r, err := a.completeRoute(ctx, topic)
-	if err == nil {
-		err = a.eachQueue(ctx, r, func(q routedQueue, extent protocol.TopicOffset) error {
-			return a.readQueue(ctx, protocol.ToolsGroup, q, extent, f)
-		})
-	}
-	if err != nil {
+	if err := a.readTopic(ctx, topic, f); err != nil {
 		return i18n.Errorf("messages of topic %s: %w", topic, err)
 	}
 	return nil
+}
+
+func (a *Admin) readTopic(ctx context.Context, topic string, f func(*driver.Received)) error {
+	r, err := a.completeRoute(ctx, topic)
+	if err != nil {
+		return err
+	}
+
+	for _, q := range firstOfEachBroker(r.readable) {
+		if err := a.awaitDispatch(ctx, q.Addr); err != nil {
+			return i18n.Errorf("broker %s: %w", q.BrokerName, err)
+		}
+	}
+	return a.eachQueue(ctx, r, func(q routedQueue, extent protocol.TopicOffset) error {
+		return a.readQueue(ctx, protocol.ToolsGroup, q, extent, f)
+	})
+}
+
+const (
+	dispatchTimeout      = 30 * time.Second
+	dispatchPollInterval = 100 * time.Millisecond
+)
+
+// awaitDispatch returns when a master has made everything readable that it had stored at the time of the call. A broker
+// acknowledges a message before it dispatches the message to its consume queue.
+func (a *Admin) awaitDispatch(ctx context.Context, addr string) error {
+	stored, readable, err := a.readableOffset(ctx, addr)
+	for deadline := time.Now().Add(dispatchTimeout); err == nil && readable < stored; {
+		if time.Now().After(deadline) || !driver.Sleep(ctx, dispatchPollInterval) {
+			return i18n.Errorf("%d bytes of its commit log are not readable yet", stored-readable)
+		}
+		_, readable, err = a.readableOffset(ctx, addr)
+	}
+	return err
+}
+
+// readableOffset returns the end of a master's commit log, and the offset up to which consumers can read that log.
+func (a *Admin) readableOffset(ctx context.Context, addr string) (stored, readable int64, err error) {
+	info, err := a.Node(addr).RuntimeInfo(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+	stored, errStored := strconv.ParseInt(info["commitLogMaxOffset"], 10, 64)
+	behind, errBehind := strconv.ParseInt(info["dispatchBehindBytes"], 10, 64)
+	if err := cmp.Or(errStored, errBehind); err != nil {
+		return 0, 0, i18n.Errorf("reading how far it has dispatched: %w", err)
+	}
+
+	// Under controllers, a master dispatches only what its in-sync slaves have, and does not count the rest as behind.
+	// Brokers before 5.0 have no controllers, and reject this request.
+	status, err := a.Node(addr).HAStatus(ctx)
+	if err != nil && !protocol.IsResponseError(err) {
+		return 0, 0, err
+	}
+	confirmed := stored
+	for _, slave := range slices.DeleteFunc(status.HAConnectionInfo, func(s protocol.HAConnectionRuntimeInfo) bool { return !s.InSync }) {
+		confirmed = min(confirmed, slave.SlaveAckOffset)
+	}
+	return stored, confirmed - behind, nil
 }

@@ -214,8 +214,11 @@ func (a *Aggregator) addTally(phase, stream int, broker string, t *recorder.Tall
 	}
 	if n := t.Ended(); isSend && n > 0 {
 		a.interval.sends = append(a.interval.sends, judge.Sends{
-			Phase: &a.timeline.Phases[phase], Group: a.plan.Producers[stream].Name, Broker: broker, All: n, Failed: t.Errors(),
-			Dropped: t.Outcomes[driver.Dropped],
+			Phase: &a.timeline.Phases[phase], Group: a.plan.Producers[stream].Name, Broker: broker,
+			SendCount: judge.SendCount{
+				All: n, Failed: t.Errors(), TimedOut: t.Outcomes[driver.Timeout] + t.Outcomes[driver.NoReply], LateDrops: t.LateDrops,
+			},
+			LastAck: t.LastAck, LastError: t.LastError,
 		})
 	}
 }
@@ -231,6 +234,12 @@ func (a *Aggregator) talliesOf(broker string) *tallies {
 
 // totals returns the tallies of all brokers together, by phase and stream.
 func (a *Aggregator) totals() *recorder.Grid[recorder.Tally] { return &a.talliesOf("").totals }
+
+// AckedBytes returns the size of the bodies that were acknowledged up to the last Collect.
+func (a *Aggregator) AckedBytes() (n int64) {
+	a.totals().Each(func(_, _ int, t *recorder.Tally) { n += t.AckedBytes })
+	return n
+}
 
 // brokerNames returns "", which stands for all brokers together, followed by the sorted names of the brokers.
 func (a *Aggregator) brokerNames() []string { return slices.Sorted(maps.Keys(a.brokers)) }

@@ -23,7 +23,6 @@ type groupState struct {
 	steady        bool // see isSteady
 	members       int  // including members that are starting
 	pausedUntil   time.Duration
-	hiddenUntil   time.Time    // see HiddenUntil
 	hadBacklog    bool         // in the previous round
 	received      int64        // deliveries up to the previous round
 	firstReplayAt atomic.Int64 // Unix nanoseconds of the first replay after a rewind, or 0
@@ -35,9 +34,6 @@ func (a *Aggregator) ExpectRedelivery(group, times int) {
 	now := a.start.Add(a.now)
 	for range times {
 		a.Ledger.ExpectRedelivery(group, now)
-	}
-	if g := &a.groups[group]; g.members > 0 { // otherwise no member holds messages or locks
-		g.hiddenUntil = now.Add(a.cfg.Layout.InvisibleTime(&a.plan.Consumers[group]))
 	}
 }
 
@@ -58,11 +54,6 @@ func (a *Aggregator) expectRestart() {
 		}
 	}
 }
-
-// HiddenUntil returns the time until which messages may stay invisible because a pop was lost at the group's last
-// rebalance. For a group that does not pop, the result is the time of that rebalance. The result is zero if there was no
-// rebalance.
-func (a *Aggregator) HiddenUntil(group int) time.Time { return a.groups[group].hiddenUntil }
 
 // Resize records that members are about to join or leave, each of which causes a rebalance.
 func (a *Aggregator) Resize(group, members int) {

@@ -35,7 +35,8 @@ func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge
 	}
 	ended := a.TakeSends()
 	s := a.snapshot(a.point(sampled, ended.To), logs, ended.To)
-	if slices.ContainsFunc(a.plan.Thresholds, func(t workloads.Threshold) bool { return t.Def().Scope == results.OfRun }) {
+	needsPoints := func(t workloads.Threshold) bool { return t.Def().Scope == results.OfRun && !t.Default }
+	if slices.ContainsFunc(a.plan.Thresholds, needsPoints) {
 		iv.earlier.AddPoint(s.Point)
 	}
 	for _, m := range a.brokers {

@@ -25,7 +25,7 @@ func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *jud
 	a.uncollected.Collect(a.addTally) // the ledger may have held receipts until Finish
 	// Thresholds depend on these two fields.
 	run.Profile.ClientOnly, run.Profile.Unknown = a.cfg.Layout.ClientOnly, a.cfg.Unknown
-	evidence := &judge.Evidence{ConsumedAll: consumedAll, ClientErrors: ClientErrors(a.cfg.Errors, a.cfg.Protocol)}
+	evidence := &judge.Evidence{ClientErrors: ClientErrors(a.cfg.Errors, a.cfg.Protocol)}
 	all := new(recorder.Tally)
 	for i := range a.timeline.Phases {
 		total := recorder.SumTallies(a.totals().Phase(i))

@@ -126,8 +126,9 @@ func (p *pacer) send(a arrival.Arrival, more bool) {
 	if m == nil {
 		p.mu.Lock()
 		*p.observer.due.At(a.Phase, p.group) += int64(a.Messages)
-		p.lane.RecordLateness(a.Phase, p.clock.Elapsed()-a.At, a.Messages)
-		p.lane.RecordDrop(a.Phase, a.Messages)
+		lateness := p.clock.Elapsed() - a.At
+		p.lane.RecordLateness(a.Phase, lateness, a.Messages)
+		p.lane.RecordDrop(a.Phase, a.Messages, lateness > p.layout.Plan.Limits.LatenessP99)
 		p.mu.Unlock()
 		p.quotas[a.Phase].settle(a.Messages)
 		return

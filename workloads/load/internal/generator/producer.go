@@ -121,7 +121,7 @@ func (i *producerInstance) heldUntil(m *driver.Message, now time.Time) int64 {
 	case !due.IsZero(): // by the target's clock
 		return due.Add(-i.timerSkew).UnixMilli()
 	case m.Transaction == driver.TxUnknown:
-		return now.Add(i.layout.TransactionCheckDelay(1)).UnixMilli()
+		return now.Add(i.layout.TransactionCheckDelay()).UnixMilli()
 	}
 	return 0
 }

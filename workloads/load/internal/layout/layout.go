@@ -70,15 +70,15 @@ func (l *Layout) MaxSendTimeout() (d time.Duration) {
 }
 
 // TransactionCheckDelay is how long a broker may take to check a half message. The broker scans periodically for half
-// messages that are old enough; rounds is the number of scans to allow for, normally 1.
-func (l *Layout) TransactionCheckDelay(rounds int) time.Duration {
+// messages that are old enough.
+func (l *Layout) TransactionCheckDelay() time.Duration {
 	setting := func(key string, normal int64) time.Duration {
 		if n, err := strconv.ParseInt(l.Broker[key], 10, 64); err == nil {
 			normal = n
 		}
 		return time.Duration(normal) * time.Millisecond
 	}
-	return setting("transactionTimeOut", 6_000) + time.Duration(rounds)*setting("transactionCheckInterval", 30_000)
+	return setting("transactionTimeOut", 6_000) + setting("transactionCheckInterval", 30_000)
 }
 
 // HoldsBack reports whether the broker holds a producer group's messages back, instead of storing them in their topic at

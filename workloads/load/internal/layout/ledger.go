@@ -32,7 +32,7 @@ func (l *Layout) ledgerProducers() []ledger.Producer {
 	for range l.Generators {
 		for g := range l.Plan.Producers {
 			p := &l.Plan.Producers[g]
-			one := ledger.Producer{Topic: p.Topic, Unordered: ordered && !p.Ordered}
+			one := ledger.Producer{Topic: p.Topic, Transactional: p.Transaction.Enabled(), Unordered: ordered && !p.Ordered}
 			one.MessagesPerKey, one.Steps = messagesPerKey(p)
 			for range max(1, p.Count) {
 				all = append(all, one)

@@ -153,12 +153,16 @@ func (l Lane) RecordFlush(now time.Duration, sends []BufferedSend) {
 	l.stripe.mu.Unlock()
 }
 
-// RecordDrop counts n messages that were not sent.
-func (l Lane) RecordDrop(phase, n int) {
+// RecordDrop counts n messages that were not sent. late says that the generator was behind its schedule, so that its own
+// burst may have used up the slots.
+func (l Lane) RecordDrop(phase, n int, late bool) {
 	l.stripe.mu.Lock()
 	t := l.stripe.tally(phase, l.stream, unattributed)
 	t.Used = true
 	t.Outcomes[driver.Dropped] += int64(n)
+	if late {
+		t.LateDrops += int64(n)
+	}
 	l.stripe.mu.Unlock()
 }
 
@@ -172,6 +176,11 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	t := l.stripe.tally(m.Phase, l.stream, broker)
 	t.Outcomes[r.Outcome] += n
 	at := now.Sub(l.stripe.start)
+	if r.Outcome.IsError() {
+		t.LastError = max(t.LastError, at-service)
+	} else {
+		t.LastAck = max(t.LastAck, at-service)
+	}
 	l.stripe.marks.AddCall(at-latency, at-service)
 	if !m.OneWay { // without responses, nothing shows when an outage is over
 		l.stripe.marks.AddResult(broker, r.Outcome, m.Request, at-service, at)

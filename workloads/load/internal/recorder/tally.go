@@ -62,7 +62,11 @@ type Tally struct {
 	AckedBytes    int64           // payload bytes acknowledged
 	Sends         int64           // acknowledged sends, each of a message or a batch
 	ReceivedBytes int64           // payload bytes received
+	LateDrops     int64           // the dropped messages for which the generator was later than its limit
 	Used          bool
+
+	// LastAck and LastError are when the latest acknowledged send and the latest failed send were called, or 0.
+	LastAck, LastError time.Duration
 
 	Completed Completions
 }
@@ -104,6 +108,8 @@ func (t *Tally) Add(from *Tally) {
 	for code, n := range from.codes {
 		t.AddRejections(code, n)
 	}
+	t.LastAck = max(t.LastAck, from.LastAck)
+	t.LastError = max(t.LastError, from.LastError)
 	sums := t.counters()
 	for i, n := range from.counters() {
 		*sums[i] += *n
@@ -111,10 +117,10 @@ func (t *Tally) Add(from *Tally) {
 }
 
 // counters lists the single counters of t, for adding and for encoding tallies.
-func (t *Tally) counters() [12]*int64 {
+func (t *Tally) counters() [13]*int64 {
 	c := &t.Completed
 	return [...]*int64{
-		&t.Expected, &t.Delayed, &t.Received, &t.Untimed, &t.AckedBytes, &t.Sends, &t.ReceivedBytes,
+		&t.Expected, &t.Delayed, &t.Received, &t.Untimed, &t.AckedBytes, &t.Sends, &t.ReceivedBytes, &t.LateDrops,
 		&c.Acked, &c.Bytes, &c.Received, &c.Delayed, &c.ReceivedBytes,
 	}
 }

@@ -3,6 +3,7 @@ package recorder
 import (
 	"encoding/binary"
 	"math"
+	"time"
 
 	"rmqbench/results/i18n"
 )
@@ -24,7 +25,7 @@ func (r *Recorder) Export(visit func(phase int, t *Tally)) (b []byte) {
 		visit(phase, t)
 		b = append(appendNumbers(b, int64(phase), int64(stream), int64(len(broker))), broker...)
 		t.eachCounter(func(n *int64) { b = appendNumbers(b, *n) })
-		b = appendNumbers(b, int64(len(t.codes)))
+		b = appendNumbers(b, int64(t.LastAck), int64(t.LastError), int64(len(t.codes)))
 		for code, n := range t.codes {
 			b = appendNumbers(b, int64(code), n)
 		}
@@ -50,6 +51,8 @@ func (r *Recorder) Import(b []byte) error {
 		t := s.tally(phase, stream, s.indexOf(broker))
 		t.Used = true
 		t.eachCounter(func(n *int64) { *n += in.number() })
+		t.LastAck = max(t.LastAck, time.Duration(in.number()))
+		t.LastError = max(t.LastError, time.Duration(in.number()))
 		for range in.index(len(in.rest)) {
 			t.AddRejections(int32(in.number()), in.number())
 		}
