@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist image-dev test test-e2e test-java test-peers test-browser test-guides test-kubernetes test-diagnosis vet cross portable race lint bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects fuzz-short images clean
+.PHONY: build dist image-dev test test-e2e test-java test-peers test-browser test-guides test-kubernetes test-diagnosis vet cross portable race lint bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects mutate-judge fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -123,6 +123,9 @@ oracle: ## every number in run.json against ground truth, with new random seeds;
 
 oracle-defects: ## the planted measurement defects that the oracle must find; ONLY='tail-*' selects, SEEDS limits
 	@$(ORACLE) -run '^TestDefectsAreFound$$' -defects '$(or $(ONLY),*)' -seeds $(or $(SEEDS),1000)
+
+mutate-judge: ## disables each condition of the judge in turn; a test must fail for each
+	$(GO) run ./test/tools/mutate ./workloads/judge
 
 FUZZTIME ?= 10s
 fuzz-short: ## every fuzz target for FUZZTIME

@@ -29,7 +29,7 @@ consumers:
 phases:
   load: {duration: 500ms, arrivals: {plain: 24/s, fifo: 24/s, tx: 24/s, mixed: 24/s}}
   drain: {duration: 5m}
-thresholds: [lost == 0, send.errorRate < 100%]
+thresholds: [lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]
 limits: {lateness: 1m, drops: 100%}
 `
 

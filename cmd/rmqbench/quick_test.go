@@ -81,7 +81,7 @@ func TestQuickShotOnExistingTopic(t *testing.T) {
 	}
 	shot := func(args ...string) (stdout, stderr string, code int) {
 		return execute(t, append([]string{"run", "--rate", "100/s", "--duration", "200ms", "--out", t.TempDir(), "--quiet",
-			"--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m", "--set", "thresholds=[lost == 0, send.errorRate < 100%]"}, args...)...)
+			"--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m", "--set", "thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]"}, args...)...)
 	}
 	stdout, stderr, code := shot("--endpoint", cluster.Proxy(), "--topic", "orders", "--group", "bench", "--yes")
 	if code != exitOK || !strings.Contains(stdout, "messages lost 0") {

@@ -225,7 +225,7 @@ producers: {shop: {}}
 phases:
   load: {duration: 3s, arrivals: 20/s, events: [{at: 0.5s, fault: {kill: proxy, for: 1s}}]}
   drain: {duration: 5m}
-thresholds: [send.errorRate < 100%]
+thresholds: [{threshold: send.errorRate < 100%, replacesDefault: true}]
 limits: {lateness: 1m, drops: 100%}
 `, "--profile", "go-proxy", "--driver", "wire", "--set", "tls=true")
 	// The broker is unharmed, so only probes that go through the proxy see a gap.

@@ -47,7 +47,7 @@ func newSource(t *testing.T, c profiles.Cluster, args ...string) *source {
 func (s *source) run(t *testing.T, workload, topic string, groups []string, args ...string) {
 	s.create(t, topic, 8, groups...)
 	s.prepare(t, workload, slices.Concat([]string{"--driver", "wire",
-		"--set", "thresholds=[lost == 0, send.errorRate < 100%]", "--set", "limits.lateness=1m", "--set", "phases.drain.duration=5m",
+		"--set", "thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]", "--set", "limits.lateness=1m", "--set", "phases.drain.duration=5m",
 	}, args)...).run(t, 0)
 }
 

@@ -23,7 +23,7 @@ import (
 func TestFlashSaleThroughJavaProxy(t *testing.T) {
 	t.Parallel()
 	flashSaleThroughProxy(t, harness.Profile(t, "java-proxy", nil), []string{"grpc", "client-grpc"},
-		"--set", "scale=0.05", "--set", "intensity=0.1", "--set", "thresholds=[lost == 0, send.errorRate < 100%]", "--set", "limits.lateness=1m",
+		"--set", "scale=0.05", "--set", "intensity=0.1", "--set", "thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]", "--set", "limits.lateness=1m",
 		"--set", "limits.drops=100%", "--set", "phases.drain.duration=2m", "--set", "phases.warm-up.duration=1s", "--set", "producers.shop.timeout=1m", "--set", "producers.shop.count=2")
 }
 

@@ -125,7 +125,7 @@ phases:
       - {at: 1s, rewind: {group: offline, to: first}}
       - {at: 2s, members: {offline: 3}}
   drain: {duration: 60s}
-thresholds: [lost == 0, duplicated == 0, notReplayed == 0, send.errorRate < 100%]
+thresholds: [lost == 0, duplicated == 0, notReplayed == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]
 limits: {lateness: 1m, drops: 100%}
 `
 	c := rmqbench(t, "run", "rewound.yaml", "--driver", "wire", "--generators", "3", "--out", "one")

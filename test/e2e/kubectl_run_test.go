@@ -155,7 +155,7 @@ func (k *fakeCluster) quickRun(t *testing.T, duration string) *command {
 		}
 	})
 	return k.command(t, "run", "--rate", "100/s", "--duration", duration, "--driver", "wire", "--namesrv", cluster.NameServer(), "--out", "run",
-		"--set", "limits.lateness=1m", "--set", "limits.drops=100%", "--set", "thresholds=[lost == 0, send.errorRate < 100%]")
+		"--set", "limits.lateness=1m", "--set", "limits.drops=100%", "--set", "thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]")
 }
 
 func TestKubernetesRun(t *testing.T) {

@@ -21,7 +21,7 @@ consumers: {fulfilment: {}}
 phases:
   load: {duration: 1s, arrivals: 10/s}
   drain: {duration: 5m}
-thresholds: [lost == 0, send.errorRate < 100%]
+thresholds: [lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]
 limits: {lateness: 1m, drops: 100%}
 `
 

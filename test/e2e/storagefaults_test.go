@@ -23,7 +23,7 @@ phases:
   drain: {duration: 5m}
 producers: {shop: {timeout: 1m}}
 consumers: {}
-thresholds: [send.errorRate < 100%%]
+thresholds: [{threshold: send.errorRate < 100%%, replacesDefault: true}]
 limits: {lateness: 1m, drops: 100%%}
 broker: {flushDiskType: %s, flushIntervalCommitLog: 600000}
 `

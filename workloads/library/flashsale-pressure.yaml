@@ -39,5 +39,5 @@ thresholds:                               # only what must hold under any load
   - lost == 0
   - duplicated == 0
   - corrupt == 0
-  - send.errorRate < 100%                 # rejections are expected, so this replaces the default of 1%
+  - {threshold: send.errorRate < 100%, replacesDefault: true}   # rejections are expected
   - rush.send.rate >= 100/s
