@@ -135,6 +135,7 @@ func (r *Record) pool(other *Record) error {
 		r.Run.Outages = append(r.Run.Outages, o)
 	}
 	r.Run.Faults = append(r.Run.Faults, other.Run.Faults...)
+	r.Run.Unrecovered = append(r.Run.Unrecovered, other.Run.Unrecovered...)
 	r.Run.Thresholds = append(r.Run.Thresholds, other.Run.Thresholds...) // a threshold that one run has missed fails the pool
 	for clients, t := range other.Run.OutageTotals {
 		r.Run.OutageTotals[clients] = r.Run.OutageTotals[clients].Plus(t)

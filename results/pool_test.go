@@ -146,7 +146,8 @@ func TestPoolKeepsFailuresOfLaterRuns(t *testing.T) {
 	healthy := Run{ID: "1", Faults: []Fault{{}}, Thresholds: []Threshold{{Passed: true}}, Verdict: Verdict{Status: Valid}}
 	broken := Run{
 		ID: "2", Faults: []Fault{{}}, Thresholds: []Threshold{{Passed: false}}, Verdict: Verdict{Status: Valid},
-		Outages: []Outage{{Broker: "broker-a", Fault: new(0), Unrecovered: true}, {Broker: "broker-b", Missing: new(int64(7))}},
+		Unrecovered: []string{"broker-a"},
+		Outages:     []Outage{{Broker: "broker-a", Fault: new(0), Unrecovered: true}, {Broker: "broker-b", Missing: new(int64(7))}},
 	}
 	all, err := Pool([]*Record{{Dir: t.TempDir(), Run: healthy}, {Dir: t.TempDir(), Run: broken}})
 	if err != nil {
@@ -155,7 +156,7 @@ func TestPoolKeepsFailuresOfLaterRuns(t *testing.T) {
 	if got := all.Run.Result(); got != ResultFail {
 		t.Errorf("the result is %s, want %s", got, ResultFail)
 	}
-	if got := all.Run.UnrecoveredBrokers(); !slices.Equal(got, []string{"broker-a"}) {
+	if got := all.Run.Unrecovered; !slices.Equal(got, []string{"broker-a"}) {
 		t.Fatalf("the unrecovered brokers are %q, want broker-a", got)
 	}
 	if missing, fault := all.Run.CountMissing(), *all.Run.Outages[0].Fault; missing != 7 || fault != 1 {

@@ -138,17 +138,6 @@ func FuzzReadLedger(f *testing.F) {
 	})
 }
 
-func TestReadVersion5(t *testing.T) {
-	t.Parallel()
-	s, err := readState("testdata/version5")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if l := s.summarize(); l.Sent != 2210 || l.Received != 3343 {
-		t.Errorf("%+v", l)
-	}
-}
-
 // saved saves the ledger and returns how large its file is.
 func saved(t testing.TB, l *direct, path string) int64 {
 	t.Helper()

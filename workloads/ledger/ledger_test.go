@@ -81,7 +81,7 @@ func TestLocationsAreBounded(t *testing.T) {
 
 // TestLostOrNotReached: a message that a group never got is lost when the
 // group has consumed everything, or is well past it; else it may still come, as
-// may one without an offset, which is delayed, and one that failed.
+// may one without an offset. The retry of one that failed may come in any case.
 func TestLostOrNotReached(t *testing.T) {
 	t.Parallel()
 	const n = 5000
@@ -102,7 +102,7 @@ func TestLostOrNotReached(t *testing.T) {
 		}
 		l.RecordHandlerFailure(0, payload.Identity{Run: 1, Sequence: 300})
 		got := l.finish(func(int) bool { return all })
-		if want := map[bool]int64{false: 2, true: 505}[all]; got.Lost != want || got.Left != 505-want || got.Violations[0].Sequence != 100 {
+		if want := map[bool]int64{false: 2, true: 504}[all]; got.Lost != want || got.Left != 505-want || got.Violations[0].Sequence != 100 {
 			t.Errorf("consumed all %v: lost %d, left %d, first %+v", all, got.Lost, got.Left, got.Violations[0])
 		}
 	}
@@ -119,11 +119,8 @@ func TestPoppedIsNotPassed(t *testing.T) {
 			take(l, 0, seq, "")
 		}
 	}
-	if got := l.finish(func(int) bool { return false }); got.Lost != 0 || got.Left != 1 {
+	if got := l.finish(consumedAll); got.Lost != 0 || got.Left != 1 {
 		t.Errorf("lost %d, left %d, want 0 and 1", got.Lost, got.Left)
-	}
-	if got := l.finish(consumedAll); got.Lost != 1 || got.Groups[0].Name != "g" {
-		t.Errorf("when it had consumed everything: lost %d of %q", got.Lost, got.Groups[0].Name)
 	}
 }
 

@@ -252,7 +252,7 @@ func TestConsistencyAcrossGenerators(t *testing.T) {
 	var stored [2]SequenceSet
 	stored[0].AddRange(0, 5) // 5 has disappeared
 	stored[1].AddRange(0, 2)
-	f.coordinator.RecordReadBack(stored[:])
+	f.coordinator.RecordReadBack(&ReadBack{Found: stored[:], Complete: true})
 	got := f.coordinator.finish(consumedAll)
 	if want := "1 1 1 - 1 offsetConflicts@3 offsetMismatches@6 disappeared@5 skippedOffsets@2"; consistencyOf(&got) != want {
 		t.Errorf("%q, want %q", consistencyOf(&got), want)
@@ -267,7 +267,7 @@ func TestFilteredMessagesDoNotDisappear(t *testing.T) {
 		put(l, &driver.Message{Sequence: int64(seq), Tag: tag}, driver.Result{Broker: "b", Offset: int64(seq)})
 	}
 	take(l, 0, 0, "a")
-	l.RecordReadBack(make([]SequenceSet, 1))
+	l.RecordReadBack(&ReadBack{Found: make([]SequenceSet, 1), Complete: true})
 	if got := l.finish(consumedAll); consistencyOf(&got) != "0 0 - - 1 disappeared@0" {
 		t.Errorf("%q, want only the first message to have disappeared", consistencyOf(&got))
 	}

@@ -34,7 +34,7 @@ func TestRecoverLedger(t *testing.T) {
 			t.Errorf("with only %s in the timeline, the groups are %+v", count, r.Run.Ledger.Groups)
 		}
 	}
-	if err := os.WriteFile(filepath.Join(dir, results.LedgerFile), []byte("RMQBLDG5torn"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, results.LedgerFile), []byte("RMQBLDG6torn"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	r = &results.Record{Dir: dir, Recovered: true}

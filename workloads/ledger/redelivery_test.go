@@ -124,10 +124,10 @@ func TestRepeatedDeliveries(t *testing.T) {
 			s.fail(7)
 			s.retry(7, 1, Retried)
 		}, counts{Received: 100, Retried: 2}},
-		{"a retry never comes", func(s *fixture) {
+		{"a retry has not come", func(s *fixture) {
 			s.get(0, 100, First)
 			s.fail(7)
-		}, counts{Received: 100, Lost: 1}},
+		}, counts{Received: 100, Left: 1}},
 		{"the last attempt failed and is dead", func(s *fixture) {
 			s.get(0, 100, First)
 			s.fail(7)

@@ -19,38 +19,57 @@ type between struct {
 	from, to float64
 }
 
-// runPlanted runs a workload in one process and with two generators, and checks which thresholds it misses.
+// plant returns the value of target.plant. The run begins with its first message.
+func (b between) plant() func(*driver.Message) anomaly {
+	var start time.Time
+	return func(m *driver.Message) anomaly {
+		if start.IsZero() {
+			start = m.Intended
+		}
+		if at := m.Intended.Sub(start).Seconds(); at >= b.from && at < b.to && m.Sequence%b.n == 0 {
+			return b.what
+		}
+		return noAnomaly
+	}
+}
+
+// runPlanted runs a workload in one process and with two generators, and checks which thresholds it misses or, if missed
+// begins with "unknown: ", cannot prove.
 func runPlanted(t *testing.T, name, text string, b between, missed string, check func(*testing.T, *results.Run, *target)) {
 	for _, generators := range []int{0, 2} {
 		t.Run(fmt.Sprint(name, "/", generators), func(t *testing.T) {
 			t.Parallel()
 			tg := newTarget()
 			cfg := configOf(tg, parsePlan(t, text))
-			var start time.Time
-			tg.plant = func(m *driver.Message) anomaly {
-				if start.IsZero() {
-					start = m.Intended
-				}
-				if at := m.Intended.Sub(start).Seconds(); at >= b.from && at < b.to && m.Sequence%b.n == 0 {
-					return b.what
-				}
-				return noAnomaly
-			}
+			tg.plant = b.plant()
 			cfg.Isolate, cfg.AbortAfter = true, 10*time.Second
 			cfg.Faults = &deletedPod{fakeAdmin: fakeAdmin{t: tg}, stored: make([]*driver.Received, 3)}
 			cfg.Nodes = func() []profiles.Node { return []profiles.Node{{Name: "mq-0"}} }
 			r := (&testFleet{size: generators}).run(t, cfg, nil)
+
+			listed, want := r.MissedThresholds(), results.ResultFail
+			expressions, isUnknown := strings.CutPrefix(missed, "unknown: ")
+			if isUnknown {
+				listed, want = r.UnknownThresholds(), results.ResultInconclusive
+			} else if missed == "" {
+				want = results.ResultPass
+			}
+
 			var got []string
-			for _, th := range r.MissedThresholds() {
+			for _, th := range listed {
 				got = append(got, th.Expression)
 			}
-			want := map[bool]results.Result{true: results.ResultPass, false: results.ResultFail}[missed == ""]
-			if strings.Join(got, ", ") != missed || r.Result() != want {
+			if strings.Join(got, ", ") != expressions || r.Result() != want {
 				t.Errorf("%s with %q, want %s with %q\n%+v\n%q", r.Result(), got, want, missed, r.Thresholds, r.Verdict.Reasons)
 			}
 			check(t, r, tg)
 		})
 	}
+}
+
+// loosen returns the thresholds of a workload, each of which replaces a default check.
+func loosen(thresholds ...string) string {
+	return "thresholds: [{replacesDefault: true, threshold: " + strings.Join(thresholds, "}, {replacesDefault: true, threshold: ") + "}]"
 }
 
 func TestDefaultAndPartialChecks(t *testing.T) {
@@ -70,20 +89,20 @@ func TestDefaultAndPartialChecks(t *testing.T) {
 		missed     string
 	}{
 		{"publish only", publish, between{}, ""},
-		{"stored but rejected", consume + "thresholds: [lost == 0]", between{flushLate, 1, 0, 9}, "lost == 0, send.count > 0, " + errors},
-		{"all errors allowed", publish + "thresholds: [send.errorRate <= 100%]", between{reject, 1, 0, 9}, "send.count > 0"},
+		{"stored but rejected", consume + "thresholds: [lost == 0]", between{flushLate, 1, 0, 9}, "send.count > 0, " + errors + ", outage.unrecovered == 0"},
+		{"all errors allowed", publish + loosen("send.errorRate <= 100%"), between{reject, 1, 0, 2}, "send.count > 0"},
 		{"half rejected", consume, between{reject, 2, 0, 9}, errors},
-		{"allowed in the phase", consume + "thresholds: [a.send.errorRate <= 60%]", between{reject, 2, 0, 0.9}, ""},
-		{"allowed in another phase", consume + "thresholds: [b.send.errorRate <= 60%]", between{reject, 2, 0, 0.9}, errors},
+		{"a looser threshold adds to the default", consume + "thresholds: [a.send.errorRate <= 60%]", between{reject, 2, 0, 0.9}, errors},
+		{"allowed in the phase", consume + loosen("a.send.errorRate <= 60%"), between{reject, 2, 0, 0.9}, ""},
+		{"allowed in another phase", consume + loosen("b.send.errorRate <= 60%"), between{reject, 2, 0, 0.9}, errors},
 		{"lost", consume, between{lose, 10, 1, 1.5}, "lost == 0, skippedOffsets == 0"},
-		{"loss allowed in one group", publish + "consumers: {c: , d: }\nthresholds: [c.lost < 50, skippedOffsets < 50]",
+		{"loss allowed in one group", publish + "consumers: {c: , d: }\n" + loosen("c.lost < 50", "skippedOffsets < 50"),
 			between{lose, 10, 1, 1.5}, "d.lost == 0"},
 		{"corrupt", consume, between{corrupt, 10, 0, 9}, "corrupt == 0"},
-		{"unread topic by default", unread, between{}, ""},
-		{"unread topic", unread + "thresholds: [lost == 0, c.lost == 0, corrupt == 0]", between{}, "lost == 0, corrupt == 0"},
-		{"filters", filtered + "thresholds: [lost == 0, c.lost == 0, duplicated == 0]", between{}, "lost == 0, duplicated == 0"},
-		{"until routes are refreshed", fault, between{unsent, 1, 2.1, 36}, ""},
-		{"long after a fault", fault, between{unsent, 1, 2.1, 52}, errors},
+		{"unread topic", unread + "thresholds: [c.lost == 0]", between{}, "unknown: lost == 0"},
+		{"filters", filtered + "thresholds: [c.lost == 0, duplicated == 0]", between{}, "unknown: lost == 0"},
+		{"until the broker has recovered", fault, between{unsent, 1, 2.1, 11}, ""},
+		{"after the recovery", fault, between{unsent, 1, 20, 22}, errors},
 		{"short outage", "phases: {a: {duration: 14s, arrivals: 10/s}}", between{reject, 1, 1, 9}, errors},
 	} {
 		runPlanted(t, c.name, c.text, c.plant, c.missed, func(t *testing.T, r *results.Run, _ *target) {
@@ -129,27 +148,6 @@ func TestStopEarly(t *testing.T) {
 	}
 }
 
-// Without lag, as behind a gRPC endpoint, no message counts as lost. The run must fail all the same.
-func TestUndeliveredFailsByDefault(t *testing.T) {
-	t.Parallel()
-	for consumer, want := range map[string]results.Result{"{}": results.ResultFail, "{threads: 1, processing: 5s}": results.ResultPass} {
-		tg := newTarget()
-		tg.plant = func(m *driver.Message) anomaly {
-			if m.Sequence >= 10 {
-				return lose
-			}
-			return noAnomaly
-		}
-		cfg := configOf(tg, parsePlan(t, "phases: {a: {duration: 4s, arrivals: 5/s}}\nconsumers: {c: "+consumer+"}"))
-		cfg.Admin = nil
-		run(t, cfg, tg, func(r *results.Run) {
-			if r.Result() != want || r.Ledger.Lost != 0 {
-				t.Errorf("%s: %s, %+v", consumer, r.Result(), r.Thresholds)
-			}
-		})
-	}
-}
-
 func TestDrillNeedsEveryBrokerBack(t *testing.T) {
 	t.Parallel()
 	const text = `
@@ -159,12 +157,12 @@ phases: {a: {duration: 4s, arrivals: 20/s}, pause: {duration: 3s, arrivals: 0/s}
 `
 	says := func(want string) func(*testing.T, *results.Run, *target) {
 		return func(t *testing.T, r *results.Run, _ *target) {
-			if got := fmt.Sprint(r.MissedThresholds(), r.Verdict.Reasons); !strings.Contains(got, want) || !r.Outages[0].Open {
+			if got := fmt.Sprint(r.Thresholds); !strings.Contains(got, want) || !r.Outages[0].Open {
 				t.Errorf("want %q and an open outage: %s, %+v", want, got, r.Outages)
 			}
 		}
 	}
 	runPlanted(t, "never back", text, between{reject, 1, 2, 99}, "outage.unrecovered == 0", says("not serving at the end: broker-a"))
-	runPlanted(t, "back in a pause", text, between{reject, 1, 2, 5}, "", says("failed around outages (40)"))
-	runPlanted(t, "allowed", text+"thresholds: [outage.unrecovered <= 1]", between{reject, 1, 2, 99}, "", says("failed around outages (60)"))
+	runPlanted(t, "back in a pause", text, between{reject, 1, 2, 5}, "", says("errors during faults (40)"))
+	runPlanted(t, "allowed", text+loosen("outage.unrecovered <= 1"), between{reject, 1, 2, 99}, "", says("errors during faults (60)"))
 }

@@ -41,14 +41,8 @@ func TestClientErrors(t *testing.T) {
 		err         driver.ClientError
 		until       time.Duration
 		stuck       bool // consumers receive nothing
-		status      results.Status
-		want, lacks string
-	}{
-		{"rejected to the end", rejected, time.Hour, true, results.Incomplete, "(pull) keep failing: NO_PERMISSION: pulling is [2J forbidden", moreTime},
-		{"rejected for a while", rejected, 4 * time.Second, true, results.Valid, "failed client requests (pull): 2;", "keep failing"},
-		{"rejected without harm", rejected, time.Hour, false, results.Valid, "failed client requests (pull)", "keep failing"},
-		{"no connection", driver.ClientError{Op: driver.OpPull, Text: "no route to host"}, time.Hour, true, results.Incomplete, "no route to host", moreTime},
-		{"flow control", driver.ClientError{Op: driver.OpPull, Code: 2, Text: "busy"}, time.Hour, false, results.Valid, "", "busy"},
+		result      results.Result
+		want, lacks string // in the reasons and the advice
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -56,15 +50,19 @@ func TestClientErrors(t *testing.T) {
 				if tt.stuck {
 					fake.lagging, fake.plant = 150, func(*driver.Message) anomaly { return lose }
 				}
-				cfg := configOf(fake, simplePlan(50, 3*time.Second))
+				cfg := configOf(fake, parsePlan(t, "consumers: {c: }\nphases: {a: {duration: 3s, arrivals: 50/s}, drain: {duration: 10s}}"))
 				cfg.Driver = &failingTarget{fake, tt.err, 3 * time.Second, tt.until, t.Context()}
 				run, err := Run(t.Context(), cfg)
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				reasons := strings.Join(run.Verdict.Reasons, "\n")
-				if run.Verdict.Status != tt.status || !strings.Contains(reasons, tt.want) || strings.Contains(reasons, tt.lacks) {
-					t.Errorf("%s: %s\nwant %s with %q and without %q", run.Verdict.Status, reasons, tt.status, tt.want, tt.lacks)
+				for _, th := range run.UnknownThresholds() {
+					reasons += "\n" + th.Advice.Text
+				}
+				if run.Result() != tt.result || !strings.Contains(reasons, tt.want) || strings.Contains(reasons, tt.lacks) {
+					t.Errorf("%s: %s\nwant %s with %q and without %q", run.Result(), reasons, tt.result, tt.want, tt.lacks)
 				}
 			})
 		})
@@ -81,10 +79,10 @@ func (a laggingAdmin) Lag(ctx context.Context, _ string, _ ...string) (int64, er
 	return a.lag, ctx.Err()
 }
 
-// If the target cannot tell a group's lag, what its idle members have not received is lost.
+// Without a read-back, only a lag of 0 shows that what idle members have not received is lost.
 func TestLostWithoutLag(t *testing.T) {
 	t.Parallel()
-	for lag, want := range map[int64]int64{unknownLag: 1, 1: 0} {
+	for lag, want := range map[int64]int64{unknownLag: 0, 1: 0, 0: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			fake := newTarget()
 			fake.plant = func(m *driver.Message) (a anomaly) {

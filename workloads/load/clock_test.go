@@ -115,8 +115,10 @@ func TestClockSteps(t *testing.T) {
 	if steps.Check(); steps.Largest < 2*time.Second {
 		t.Errorf("largest %s", steps.Largest)
 	}
-	c := &judge.Case{Plan: simplePlan(1, time.Second), Run: new(results.Run)}
-	judge.New(c.Plan, 0).Conclude(c, &judge.Evidence{Generators: []judge.Generator{{ClockStep: steps.Largest}}})
+	plan := simplePlan(1, time.Second)
+	c := &judge.Measurement{Case: judge.Case{Plan: plan, Run: new(results.Run)}, Judge: judge.New(plan, 0)}
+	c.Generators = []judge.Generator{{ClockStep: steps.Largest}}
+	c.Conclude()
 	if v := c.Run.Verdict; v.Status != results.Invalid || !strings.Contains(v.Reasons[0], "stepped by up to 3s") {
 		t.Errorf("verdict %+v", v)
 	}

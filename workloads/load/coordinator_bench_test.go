@@ -247,8 +247,9 @@ func BenchmarkMerge(b *testing.B) {
 			merged := processCPU(b)
 			s.clock.Stop()
 			s.round(b, true)
-			measured, evidence := s.collector.finish([]bool{true})
-			s.collector.judge.Conclude(measured, evidence)
+			s.collector.close()
+			measured := s.collector.finish([]bool{true})
+			measured.Conclude()
 			if run := measured.Run; run.Phases[0].Operations[0].Count != int64(b.N*rate*simulatedGenerators) || run.Ledger.Lost != 0 {
 				b.Fatalf("%+v, %+v", run.Phases[0], run.Ledger)
 			}

@@ -29,7 +29,7 @@ func TestDrain(t *testing.T) {
 		{"ends when all is received", 0, nil, 1250 * time.Millisecond, 1350 * time.Millisecond, 0, false},
 		{"waits for a slow consumer", 30 * time.Millisecond, nil, 3100 * time.Millisecond, 3400 * time.Millisecond, 0, false},
 		{"gives up on what is lost", 0, map[int64]anomaly{40: lose}, 11 * time.Second, 11050 * time.Millisecond, 1, false},
-		{"gives up on what a broadcast lost", 0, map[int64]anomaly{40: lose}, 11 * time.Second, 11050 * time.Millisecond, 1, true},
+		{"gives up on what a broadcast has not got", 0, map[int64]anomaly{40: lose}, 11 * time.Second, 11050 * time.Millisecond, 0, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -72,82 +72,54 @@ func backlogIsNotLost(t *testing.T, broadcast bool) {
 		if missing < 50 || r.Ledger.Lost != 0 || r.Verdict.Status != results.Valid {
 			t.Errorf("received %d, lost %d, verdict %+v", r.Ledger.Received, r.Ledger.Lost, r.Verdict)
 		}
-		want := fmt.Sprintf("%d acknowledged messages had not been consumed when the run ended;", missing)
-		if n := len(r.Verdict.Reasons); n == 0 || !strings.Contains(r.Verdict.Reasons[n-1], want) {
-			t.Errorf("reasons %q, want %q", r.Verdict.Reasons, want)
+		if got := r.Coverage("", results.KindLost); got != results.NotKnown || r.Ledger.Left != missing {
+			t.Errorf("the coverage of lost is %d, and %d are left", got, r.Ledger.Left)
 		}
 	})
 }
 
-// Delayed messages that the broker may still hold at the end of the drain are not lost. Long after they were
-// due, they are.
-func TestNotYetDueIsNotLost(t *testing.T) {
+// A message that the broker holds back may only be late, however long the run has waited for it.
+func TestHeldBackIsNotLost(t *testing.T) {
 	t.Parallel()
-	after := func(d time.Duration) workloads.Delay {
-		return workloads.Delay{After: workloads.Dist{Kind: workloads.DistFixed, A: float64(d.Microseconds())}, Share: 1}
-	}
-	unknown, commit := workloads.Transaction{Unknown: 1, CheckCommit: 1}, workloads.Transaction{Commit: 1}
 	for name, c := range map[string]struct {
 		delay       workloads.Delay
 		transaction workloads.Transaction
-		discarded   bool // commits
-		fail        workloads.Fail
-		broker      map[string]string
-		held        time.Duration // POP invisible time
-		rejected    bool          // another send is rejected
-		unread      error         // of dead letters
-		lost        int64
+		invisible   time.Duration
 	}{
-		"delayed by 2 s":  {delay: after(2 * time.Second), lost: 1},
-		"delayed by 20 s": {delay: after(20 * time.Second)},
-		"delayed by 20 s now and then": {delay: workloads.Delay{Share: 1, After: workloads.Dist{
-			Kind: workloads.DistEmpirical, Values: []workloads.Weighted{{Value: 1e6, Weight: 9}, {Value: 20e6, Weight: 1}},
-		}}},
-		"delayed by 0.1 s on average":      {delay: workloads.Delay{Share: 1, After: workloads.Dist{Kind: workloads.DistExponential, A: 1e5, Max: 3 * 86400e6}}, lost: 1},
-		"half":                             {transaction: unknown},
-		"half, asked at once":              {transaction: unknown, broker: map[string]string{"transactionTimeOut": "500", "transactionCheckInterval": "500"}, lost: 1},
-		"level 1":                          {delay: workloads.Delay{Share: 1, Level: 1}, lost: 1},
-		"level 1 of an unknown table":      {delay: workloads.Delay{Share: 1, Level: 1}, broker: map[string]string{"messageDelayLevel": ""}},
-		"committed":                        {transaction: commit, lost: 1},
-		"committed to Java's proxy":        {transaction: commit, discarded: true},
-		"committed to a broker that fails": {transaction: commit, rejected: true},
-		"failed twice":                     {fail: workloads.Fail{Share: 1, Attempts: 2}},
-		"failed, soon again":               {fail: workloads.Fail{Share: 1, Attempts: -1}, broker: map[string]string{"messageDelayLevel": "1s"}, lost: 100},
-		"failed, dead letters not read": {
-			fail: workloads.Fail{Share: 1, Attempts: -1}, broker: map[string]string{"messageDelayLevel": "1s"}, unread: errors.New("no response"),
-		},
-		"popped for 2 s":  {held: 2 * time.Second, lost: 1},
-		"popped for 20 s": {held: 20 * time.Second},
+		"timer":     {delay: workloads.Delay{Share: 1, After: workloads.Dist{Kind: workloads.DistFixed, A: 1e5}}},
+		"level":     {delay: workloads.Delay{Share: 1, Level: 1}},
+		"undecided": {transaction: workloads.Transaction{Unknown: 1, CheckCommit: 1}},
+		"committed": {transaction: workloads.Transaction{Commit: 1}},
+		"popped":    {invisible: time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			tg, plan := newTarget(), simplePlan(100, time.Second) // with a drain of 10 s
-			plan.Producers[0].Delay, plan.Producers[0].Transaction = c.delay, c.transaction
-			plan.Broker = map[string]string{"messageDelayLevel": "1s", "transactionTimeOut": "1", "transactionCheckInterval": "1"} // not the effective settings
-			plan.Consumers[0].Fail, plan.Consumers[0].MaxReconsume, plan.Consumers[0].Invisible = c.fail, 3, c.held
-			plan.Thresholds = []workloads.Threshold{{Text: "delivery.errorRate <= 0%", Op: results.OpDelivery, Metric: "errorRate", Cmp: "<=", Unit: "ratio"}}
-			tg.deadLettersErr = c.unread
-			deeds := map[int64]anomaly{40: lose}
-			if c.rejected {
-				deeds[60] = reject
-			}
-			tg.plant = every(deeds)
-			cfg := configOf(tg, plan)
-			cfg.Broker, cfg.DiscardsCommits = c.broker, c.discarded
-			run(t, cfg, tg, func(r *results.Run) {
-				if r.Ledger.Lost != c.lost || r.Ledger.Acked-r.Ledger.Received != 1 {
-					t.Errorf("received %d of %d, lost %d, want %d", r.Ledger.Received, r.Ledger.Acked, r.Ledger.Lost, c.lost)
-				}
-				want := "no samples"
-				if c.delay.Share > 0 {
-					want = "1%"
-				}
-				if got := r.Thresholds[0]; got.Passed || got.Actual != want {
-					t.Errorf("of the delayed messages, %s did not come; want %s", got.Actual, want)
+			plan.Producers[0].Delay = c.delay
+			plan.Producers[0].Transaction = c.transaction
+			plan.Consumers[0].Invisible = c.invisible
+			tg.plant = every(map[int64]anomaly{40: lose})
+
+			run(t, configOf(tg, plan), tg, func(r *results.Run) {
+				if r.Ledger.Lost != 0 || r.Ledger.Left != 1 {
+					t.Errorf("lost %d, left %d, want 0 and 1", r.Ledger.Lost, r.Ledger.Left)
 				}
 			})
 		})
 	}
+}
+
+// A retry comes through another topic, so a group without lag may still get it.
+func TestAwaitedRetryIsNotLost(t *testing.T) {
+	t.Parallel()
+	tg, plan := newTarget(), simplePlan(100, time.Second)
+	plan.Consumers[0].Fail = workloads.Fail{Share: 1, Attempts: -1}
+
+	run(t, configOf(tg, plan), tg, func(r *results.Run) {
+		if r.Ledger.Lost != 0 || r.Ledger.Left != 100 {
+			t.Errorf("lost %d, left %d, want 0 and 100", r.Ledger.Lost, r.Ledger.Left)
+		}
+	})
 }
 
 func TestEndsEarly(t *testing.T) {

@@ -36,6 +36,7 @@ const (
 	misroute          // deliver to groups that did not subscribe to its tag, too
 	phantom           // also deliver a message that was never sent
 	unsent            // be unreachable
+	withhold          // store, but never deliver
 )
 
 // target is a cluster that exists only in the test's bubble, with planted faults.
@@ -56,8 +57,9 @@ type target struct {
 	groups         map[string]*fakeGroup
 	held           map[int]*driver.Received
 	offset         int64
-	calls          []string // of Admin
-	open           int      // producers and consumers not closed
+	stored         []*driver.Received // what a read-back finds
+	calls          []string           // of Admin
+	open           int                // producers and consumers not closed
 	topics         map[string]bool
 	lagging        int64
 	slaves         func() map[string]driver.Slave
@@ -163,6 +165,9 @@ func (t *target) take(p *fakeProducer, m *driver.Message) driver.Result {
 		Topic: m.Topic, Tag: m.Tag, Key: m.Key, Broker: "broker-a", Queue: 3, Offset: offset,
 		Body: append([]byte{}, m.Body...),
 	}
+	if what != lose {
+		t.stored = append(t.stored, stored)
+	}
 	t.deliverAs(what, m.Producer, stored)
 	t.mu.Unlock()
 	r := driver.Result{Broker: "broker-a", Queue: 3, Offset: offset}
@@ -181,7 +186,7 @@ func (t *target) deliverAs(what anomaly, producer int, r *driver.Received) {
 	late := t.held[producer]
 	delete(t.held, producer)
 	switch what {
-	case lose:
+	case lose, withhold:
 	case delay:
 		t.held[producer] = r
 	case duplicate:

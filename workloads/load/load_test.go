@@ -403,8 +403,8 @@ func TestThresholds(t *testing.T) {
 		{workloads.Threshold{Op: "receive", Metric: "p90", Cmp: "<", Value: 1e6, Unit: "us"}, "1 ms", true},
 		{workloads.Threshold{Op: "receive", Metric: "max", Cmp: "<", Value: 1e6, Unit: "us"}, "not received: 1.01% of the messages", false},
 		{workloads.Threshold{Op: "receive", Metric: "p99.9", Cmp: "<", Value: 1e6, Unit: "us", Window: 2 * time.Second}, "not received: 1.01% of the messages", false},
-		{workloads.Threshold{Op: "send", Metric: "p99.99", Cmp: "<", Value: 1e6, Unit: "us"}, "no samples", false},
-		{workloads.Threshold{Phase: "drain", Op: "send", Metric: "p50", Cmp: "<", Value: 1e6, Unit: "us"}, "no samples", false},
+		{workloads.Threshold{Op: "send", Metric: "p99.99", Cmp: "<", Value: 1e6, Unit: "us"}, "p99.99 needs 10000 samples, and there are 2000", false},
+		{workloads.Threshold{Phase: "drain", Op: "send", Metric: "p50", Cmp: "<", Value: 1e6, Unit: "us"}, "not measured", false},
 		{workloads.Threshold{Op: "receive", Metric: "count", Cmp: "!=", Value: 1980}, "1960", true},
 		{workloads.Threshold{Metric: "lost", Cmp: "==", Value: 0}, "20", false},
 		{workloads.Threshold{Metric: "duplicated", Cmp: "==", Value: 0}, "0", true},
@@ -414,7 +414,7 @@ func TestThresholds(t *testing.T) {
 		want = append(want, results.Threshold{Expression: c.t.Text, Actual: c.actual, Passed: c.passed})
 	}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
-		if d := cmp.Diff(want, r.Thresholds, cmpopts.IgnoreFields(results.Threshold{}, "ActualCode")); d != "" {
+		if d := cmp.Diff(want, r.Thresholds, cmpopts.IgnoreFields(results.Threshold{}, "ActualCode", "Open", "Blame", "Advice")); d != "" {
 			t.Errorf("(-want +got):\n%s", d)
 		}
 	})

@@ -32,7 +32,7 @@ import (
 
 const (
 	offsetRangeTimeout = 5 * time.Second
-	readStallTimeout = time.Minute
+	readStallTimeout   = time.Minute
 
 	// minReadBackRate is the rate in bytes per second at which an external cluster may be read back, if the load was slower.
 	minReadBackRate = 16 << 20

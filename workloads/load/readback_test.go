@@ -61,7 +61,7 @@ func TestAbortSkipsReadBack(t *testing.T) {
 	if _, err := co.readStored(t.Context()); !errors.Is(err, generator.ErrStopped) {
 		t.Errorf("error %v", err)
 	}
-	co = &coordinator{end: new(ending), nodeDeath: &results.Fault{}}
+	co.collector.ledger = ledger.New(co.layout.LedgerConfig())
 	co.events.addFault(results.Fault{Action: "kill"}, nil)
 	if co.readBack(t.Context(), nil); !co.events.faults[0].Unread {
 		t.Error("no message is missing, although nobody has looked")

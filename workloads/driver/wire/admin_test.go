@@ -52,6 +52,45 @@ func TestRouteWithoutMaster(t *testing.T) {
 	}
 }
 
+// A read-back that began before the broker had made its messages readable would make them seem lost.
+func TestMessagesAwaitsTheDispatch(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ behind, slaveAck int64 }{"the dispatcher is behind": {40, 100}, "a slave is behind": {0, 60}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFakeCluster(t)
+			f.addTopic("orders", 1)
+
+			var polls atomic.Int32
+			f.override(func(r *remoting.Request) bool {
+				switch r.Code {
+				case protocol.CodeGetBrokerRuntimeInfo:
+					if polls.Add(1) == 3 {
+						c.behind, c.slaveAck = 0, 100
+					}
+					table := map[string]string{"commitLogMaxOffset": "100", "dispatchBehindBytes": fmt.Sprint(c.behind)}
+					r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.KVTable{Table: table})})
+				case protocol.CodeGetBrokerHAStatus:
+					slaves := []protocol.HAConnectionRuntimeInfo{{SlaveAckOffset: c.slaveAck, InSync: true}, {SlaveAckOffset: 1}}
+					r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.HARuntimeInfo{HAConnectionInfo: slaves})})
+				default:
+					return false
+				}
+				return true
+			})
+
+			a, err := NewAdmin(f.options())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer a.Close()
+			if err := a.Messages(t.Context(), "orders", func(*driver.Received) {}); err != nil || polls.Load() != 3 {
+				t.Errorf("read after %d polls, want 3: %v", polls.Load(), err)
+			}
+		})
+	}
+}
+
 // TestOneOfSeveralClusters: topics and groups are only created in the chosen cluster.
 func TestOneOfSeveralClusters(t *testing.T) {
 	t.Parallel()
