@@ -73,6 +73,7 @@ func checkFieldCoverage(t *testing.T, rules map[string]bool) {
 func TestReferenceImportsNoProductCode(t *testing.T) {
 	t.Parallel()
 	files, _ := filepath.Glob("reference*_test.go") // the pattern is valid
+	files = append(files, "hazards_test.go", "properties_test.go")
 	for _, name := range append(files, "scenario_test.go", "workload_test.go", "log_test.go", "compare_test.go") {
 		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ImportsOnly)
 		if err != nil {

@@ -18,7 +18,10 @@ type history struct {
 	finalLag   map[string]int            // by subscriber
 	lengths    map[place]int             // of the queues in the end, by the place of offset 0
 	stall      span                      // of the pacers
+	unplanned  []failure
+	misbehaved bool // the target has done something that a correct one never does
 
+	measuring   time.Duration   // when the warm-up ended
 	stopped     time.Duration   // when the load ended
 	returned    time.Duration   // when the run did
 	interrupted time.Duration   // by the user
@@ -49,8 +52,10 @@ type message struct {
 	leadsBatch                    bool // it is alone, or the first of its batch
 	rollsBack, undecided          bool
 	anonymous                     bool // it has no identity
+	altered, destroyed            bool // by the target; destroyed applies to at least one copy
 
 	intended, called, resent, done time.Duration
+	arrived                        time.Duration // when its broker last dealt with the send
 	waited                         time.Duration // from its intended time until its batch was due
 	due                            time.Duration // 0 unless it is delayed
 	outcome                        string        // "acked", or the name of the error

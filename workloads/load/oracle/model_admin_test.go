@@ -3,6 +3,7 @@ package oracle
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,22 @@ import (
 type admin struct{ *model }
 
 func (admin) Close() error { return nil }
+
+// CreateTopics creates every topic, unless the run only reads what others have sent.
+func (a admin) CreateTopics(_ context.Context, topics []string, _ int, _ driver.MessageType) ([]string, error) {
+	if len(a.producers) == 0 {
+		return nil, nil
+	}
+	return topics, nil
+}
+
+// CreateGroup creates the groups of the scenarios with a hazard. The others have groups that exist already.
+func (a admin) CreateGroup(context.Context, driver.GroupConfig) (exists bool, err error) {
+	return a.hazard.name == "", nil
+}
+
+func (admin) DeleteTopic(context.Context, string) error { return nil }
+func (admin) DeleteGroup(context.Context, string) error { return nil }
 
 func (a admin) subscriber(group string) *subscriber {
 	return where(a.subscribers, func(s *subscriber) bool { return s.group.name == group })[0]
@@ -39,8 +56,17 @@ func (a admin) Lag(_ context.Context, group string, _ ...string) (int64, error) 
 
 func (q *queue) id() driver.Queue { return driver.Queue{Broker: q.broker, ID: int32(q.queue)} }
 
-func (s *subscriber) committed(q *queue) int {
+// end returns the offset after the last message that the broker has dispatched to q.
+func (q *queue) end() int {
 	offset := len(q.entries)
+	for offset > 0 && q.entries[offset-1].readable > now() {
+		offset--
+	}
+	return offset
+}
+
+func (s *subscriber) committed(q *queue) int {
+	offset := q.end()
 	for _, t := range s.uncommitted() {
 		if t.queue == q && t.attempt == 0 {
 			offset = min(offset, t.offset)
@@ -53,7 +79,11 @@ func (a admin) Positions(_ context.Context, group, topic string) (map[driver.Que
 	defer a.lock()()
 	all := map[driver.Queue]driver.Position{}
 	for _, q := range a.queues[topic] {
-		all[q.id()] = driver.Position{Max: int64(len(q.entries)), Committed: int64(a.subscriber(group).committed(q))}
+		position := driver.Position{Max: int64(q.end()), Committed: -1}
+		if group != "" {
+			position.Committed = int64(a.subscriber(group).committed(q))
+		}
+		all[q.id()] = position
 	}
 	return all, nil
 }
@@ -122,9 +152,52 @@ func (a admin) Stored(_ context.Context, topic string, id driver.Queue, offset i
 	return epoch.Add(q.entries[offset].stored.Truncate(ms)), true, nil
 }
 
-func (a admin) Messages(_ context.Context, topic string, f func(*driver.Received)) error {
+// readError returns why topics cannot be read, or nil.
+func (a admin) readError() error {
+	switch a.hazard.unreadable {
+	case "forbidden":
+		return fmt.Errorf("reading: %w", driver.ErrForbidden)
+	case "error":
+		return errors.New("no response")
+	}
+	return nil
+}
+
+// awaitDispatch waits until everything that the brokers have stored so far is readable. It fails if that takes too long.
+func (a admin) awaitDispatch(ctx context.Context) error {
+	var wait time.Duration
+	unlock := a.lock()
+	for _, broker := range a.target.brokers {
+		wait = max(wait, a.remaining(broker, "dispatch"))
+	}
+	unlock()
+	if wait == 0 {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, 10*sec)
+	defer cancel()
+	select {
+	case <-time.After(wait):
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("waiting for the dispatch: %w", ctx.Err())
+	}
+}
+
+func (a admin) Messages(ctx context.Context, topic string, f func(*driver.Received)) error {
+	if err := a.readError(); err != nil {
+		return err
+	}
+	if err := a.awaitDispatch(ctx); err != nil {
+		return err
+	}
+
 	defer a.lock()()
 	for _, q := range a.queues[topic] {
+		if a.hazard.name != "" && a.remaining(q.broker, "kill", "freeze") > 0 {
+			return fmt.Errorf("no response from %s", q.broker)
+		}
 		for _, e := range where(q.entries, func(e *entry) bool { return !e.gone }) {
 			f(e.received())
 		}
@@ -133,6 +206,10 @@ func (a admin) Messages(_ context.Context, topic string, f func(*driver.Received
 }
 
 func (a admin) DeadLetters(_ context.Context, group string, f func(*driver.Received)) error {
+	if err := a.readError(); err != nil {
+		return err
+	}
+
 	unlock := a.lock()
 	all := a.subscriber(group).deadLetters
 	unlock()
@@ -190,6 +267,13 @@ func (a admin) Fault(_ context.Context, f faults.Fault) (load.Effect, error) {
 	a.fail(string(f.Action), f.Target, f.For)
 	logged := &fault{span: span{now(), now() + f.For}}
 	a.log.faults = append(a.log.faults, logged)
+
+	if sequel := a.hazard.sequel; sequel.kind != "" {
+		sequel.span = span{logged.to + sequel.from, logged.to + sequel.to}
+		a.failures = append(a.failures, sequel)
+		a.log.unplanned = append(a.log.unplanned, sequel)
+	}
+
 	return load.Effect{At: time.Now(), Over: func(ctx context.Context) error {
 		select {
 		case <-time.After(logged.to - now()):

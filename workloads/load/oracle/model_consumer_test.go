@@ -82,7 +82,20 @@ func (s *subscriber) wants(e *entry) bool {
 	if e.message == nil {
 		return !e.gone && s.group.filter == "" && strings.HasPrefix(e.queue.topic, s.group.topic)
 	}
-	return !e.gone && s.group.selects(e.message)
+	switch {
+	case e.gone:
+		return false
+	case s.group.selects(e.message):
+		return true
+	case s.group.topic == e.message.group.topic:
+		return s.has("unfiltered", e.id)
+	}
+	return s.has("other topic", e.id)
+}
+
+// suffers reports whether a message has an anomaly that may be limited to one group.
+func (s *subscriber) suffers(anomaly string, e *entry) bool {
+	return (s.hazard.onlyGroup == "" || s.hazard.onlyGroup == s.group.name) && s.has(anomaly, e.id)
 }
 
 // fetch schedules the delivery of a new entry.
@@ -90,7 +103,14 @@ func (s *subscriber) fetch(e *entry) {
 	if !s.wants(e) {
 		return
 	}
-	t, wait, next := &transfer{entry: e}, s.target.transit, min(s.fetched[e.queue], e.offset)
+	if s.suffers("passed over", e) { // the message stays in its queue, but does not count as lag
+		s.log.fates[claim{s.name, e.message}] = "destroyed"
+		return
+	}
+
+	t := &transfer{entry: e}
+	wait := s.target.transit
+	next := min(s.fetched[e.queue], e.offset)
 	t.fetch = driver.Fetch{Previous: int64(next - 1), Gap: int64(e.offset - next)}
 	s.fetched[e.queue] = e.offset + 1
 	if s.group.mode == "pop" && s.has("unseen", e.id) { // the response to a pop is lost
@@ -105,6 +125,11 @@ func (s *subscriber) enqueue(t *transfer, wait time.Duration) {
 	if t.cause != "" && t.cause != "duplicated" {
 		t.fetch.Previous = -1 // the member has just been assigned the queue
 	}
+
+	wait += max(0, t.readable-now())
+	if s.suffers("withheld", t.entry) {
+		wait = never
+	}
 	t.ready, s.pending = now()+wait+2, append(s.pending, t)
 	s.after(wait+2, s.dispatch)
 }
@@ -112,8 +137,14 @@ func (s *subscriber) enqueue(t *transfer, wait time.Duration) {
 // dispatch hands to the members what they can take. A subscriber never handles one message twice at the same time.
 func (s *subscriber) dispatch() {
 	isFree := func(m *member) bool { return m.busy < m.cfg.Threads }
-	for i := 0; i < len(s.pending) && some(s.members, isFree); i++ {
+	at := now()
+	hasFreeMember := some(s.members, isFree)
+	for i := 0; i < len(s.pending) && hasFreeMember; i++ {
 		t := s.pending[i]
+		if t.ready > at {
+			continue
+		}
+
 		m := s.members[t.queue.index%len(s.members)]
 		if s.group.mode == "pop" {
 			m = s.members[slices.IndexFunc(s.members, isFree)]
@@ -121,12 +152,13 @@ func (s *subscriber) dispatch() {
 		blocks := func(o *transfer) bool {
 			return o.content == t.content || s.group.mode == "orderly" && o.queue == t.queue
 		}
-		if !isFree(m) || some(s.active, blocks) || t.ready > now() || s.remaining(t.queue.broker, "freeze", "kill", "withhold") > 0 {
+		if !isFree(m) || some(s.active, blocks) || s.remaining(t.queue.broker, "freeze", "kill", "withhold") > 0 {
 			continue
 		}
 		s.pending, s.active = slices.Delete(s.pending, i, i+1), append(s.active, t)
 		i--
 		m.busy++
+		hasFreeMember = some(s.members, isFree)
 		s.dispatched++
 		// The handlers of a paused group return at the same time, so their commits must differ in length.
 		handOver, commit := s.reserve(s.vary(100*us, s.name, t.id)), 50*us+time.Duration(s.dispatched%500*101)
@@ -137,10 +169,10 @@ func (s *subscriber) dispatch() {
 func (e *entry) received() *driver.Received {
 	r := &driver.Received{
 		Topic: e.queue.topic, Broker: e.queue.broker, Queue: int32(e.queue.queue), Offset: int64(e.offset),
-		Stored: epoch.Add(e.stored), Body: e.body, Identity: e.identity,
+		Stored: epoch.Add(e.stored), Body: e.body, Identity: e.identity, Tag: e.tag, Key: e.key, Priority: e.priority,
 	}
-	if m := e.message; m != nil {
-		r.Tag, r.Key, r.Priority = m.tag, m.key, uint8(m.priority)
+	if len(e.properties) > 0 {
+		r.Properties = e.properties
 	}
 	return r
 }
@@ -149,6 +181,9 @@ func (m *member) deliver(t *transfer, handOver, commit time.Duration) {
 	time.Sleep(handOver)
 	unlock := m.lock()
 	r := t.received()
+	if m.hazard.relabels && !strings.HasPrefix(r.Topic, m.group.topic) {
+		r.Topic = m.cfg.Topics()[0]
+	}
 	if r.Attempt = t.attempt; t.attempt > 0 && m.group.mode != "orderly" { // an orderly consumer retries in place
 		r.Retry, r.Queue, r.Offset = true, 0, int64(m.retries)
 		m.retries++
@@ -191,7 +226,7 @@ func (m *member) settle(t *transfer, d *delivery) {
 	case d.failed && m.has("not retried", t.id):
 		m.log.fates[d.claim] = "destroyed"
 	case d.failed:
-		m.enqueue(&transfer{entry: t.entry, cause: "retried", attempt: t.attempt + 1}, levelDelay)
+		m.enqueue(&transfer{entry: t.entry, cause: "retried", attempt: t.attempt + 1}, levelDelay+m.hazard.retryDelay)
 	case t.cause != "" || t.attempt > 0 || t.gone:
 	case m.has("delivered twice", t.id):
 		m.enqueue(&transfer{entry: t.entry, cause: "duplicated", fetch: driver.Fetch{Previous: int64(t.offset)}}, 0)
@@ -200,7 +235,11 @@ func (m *member) settle(t *transfer, d *delivery) {
 	}
 }
 
-// uncommitted returns what counts as lag. Like RocketMQ's, that leaves out the retries that are still waiting.
+// uncommitted returns what counts as lag. Like RocketMQ's, that leaves out the retries that are still waiting, and
+// the messages that the broker has not dispatched to their queues.
 func (s *subscriber) uncommitted() []*transfer {
-	return where(slices.Concat(s.pending, s.active), func(t *transfer) bool { return t.attempt == 0 || t.ready <= now() })
+	at := now()
+	return slices.DeleteFunc(slices.Concat(s.pending, s.active), func(t *transfer) bool {
+		return t.readable > at || (t.attempt > 0 && t.ready > at)
+	})
 }

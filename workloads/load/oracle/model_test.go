@@ -3,8 +3,8 @@ package oracle
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -28,25 +28,30 @@ type model struct {
 
 type queue struct {
 	place
-	index   int
-	entries []*entry // by offset
+	index     int
+	entries   []*entry // by offset
+	discarded int      // messages that were acknowledged with offsets beyond the entries
 }
 
 // entry is a message in a queue.
 type entry struct {
 	*content
-	queue  *queue
-	offset int
-	stored time.Duration
-	gone   bool
+	queue    *queue
+	offset   int
+	stored   time.Duration
+	readable time.Duration // when the broker dispatches it to the queue
+	gone     bool
 }
 
 type content struct {
-	message  *message // nil for a foreign one
-	id       uint64
-	body     []byte
-	identity string
-	reply    func() // completes a request
+	message    *message // nil for a foreign one
+	id         uint64
+	body       []byte
+	identity   string
+	properties driver.PropertyList
+	tag, key   string
+	priority   uint8
+	reply      func() // completes a request
 }
 
 func now() time.Duration { return time.Since(epoch) }
@@ -55,7 +60,7 @@ func newModel(s *scenario) *model {
 	m := &model{scenario: s, queues: map[string][]*queue{}, busyUntil: map[string]time.Duration{}, reserved: map[time.Duration]bool{}}
 	m.log = history{
 		fates: map[claim]string{}, skips: map[claim][]span{}, passedOver: map[string]map[place]bool{}, finalLag: map[string]int{},
-		lengths: map[place]int{}, stopped: never, interrupted: never, died: never,
+		lengths: map[place]int{}, measuring: never, stopped: never, interrupted: never, died: never,
 	}
 	for _, t := range s.topics {
 		for _, name := range (&driver.ProducerConfig{Topic: t.name, TopicCount: t.count}).Topics() {
@@ -84,7 +89,12 @@ func (m *model) hash(purpose string, id uint64) float64 {
 
 func (m *model) has(anomaly string, id uint64) bool {
 	share := m.target.shares[anomaly]
-	return share > 0 && m.hash(anomaly, id) < share
+	if share == 0 || m.hash(anomaly, id) >= share {
+		return false
+	}
+
+	m.log.misbehaved = m.log.misbehaved || !slices.Contains(correctAnomalies, anomaly)
+	return true
 }
 
 // vary returns between half and all of d, as an odd number of nanoseconds.
@@ -158,15 +168,48 @@ func (m *model) destroy(e *entry) {
 	e.gone = true
 	for _, s := range m.subscribers {
 		s.pending = slices.DeleteFunc(s.pending, func(t *transfer) bool { return t.entry == e && t.attempt == 0 })
-		if c := (claim{s.name, e.message}); e.message != nil && e.message.copies == 0 && m.log.fates[c] == "" {
+	}
+	m.logDestruction(e.message)
+}
+
+// logDestruction logs that a copy of a message is gone. The message is nil for a foreign one.
+func (m *model) logDestruction(destroyed *message) {
+	m.log.misbehaved = true
+	if destroyed == nil {
+		return
+	}
+
+	destroyed.destroyed = true
+	for _, s := range m.subscribers {
+		if c := (claim{s.name, destroyed}); destroyed.copies == 0 && m.log.fates[c] == "" {
 			m.log.fates[c] = "destroyed"
 		}
 	}
 }
 
+// alter changes what a message carries besides its body, for consumers and readers alike.
+func (m *model) alter(c *content) {
+	region := slices.IndexFunc(c.properties, func(p driver.Property) bool { return p.Name == "region" })
+	switch {
+	case m.has("altered tag", c.id):
+		c.tag = map[string]string{"red": "blue", "blue": "red"}[c.tag]
+	case c.key != "" && m.has("altered key", c.id):
+		c.key += "0"
+	case c.message.group.kind == "priority" && m.has("altered priority", c.id):
+		c.priority = (c.priority + 1) % 3
+	case m.has("altered property", c.id):
+		c.properties[region].Value = map[string]string{"cn": "us", "us": "cn"}[c.properties[region].Value]
+	case m.has("dropped property", c.id):
+		c.properties = slices.Delete(c.properties, region, region+1)
+	default:
+		return
+	}
+	c.message.altered = true
+}
+
 // store appends c to a queue.
 func (m *model) store(q *queue, c *content) {
-	e := &entry{content: c, queue: q, offset: len(q.entries), stored: now()}
+	e := &entry{content: c, queue: q, offset: len(q.entries), stored: now(), readable: now() + m.remaining(q.broker, "dispatch")}
 	if q.entries = append(q.entries, e); c.message != nil {
 		c.message.copies++
 	}
@@ -195,6 +238,7 @@ type producer struct {
 	inFlight  []*send
 	running   sync.WaitGroup
 	closed    bool
+	isProbe   bool // its sends meet the brokers' true behaviour, but enter neither the log nor the queues
 }
 
 // bufferedProducer makes the engine take its path for drivers that buffer and copy.
@@ -207,8 +251,13 @@ func (bufferedProducer) Copies()                     {}
 func (c client) NewProducer(_ context.Context, cfg driver.ProducerConfig) (driver.Producer, error) {
 	defer c.model.lock()()
 	c.model.onFirstUse()
-	group := where(c.model.producers, func(g *producerGroup) bool { return strings.HasPrefix(cfg.Instance, g.name) })[0]
-	p := &producer{model: c.model, cfg: cfg, group: group, generator: c.generator}
+	p := &producer{model: c.model, cfg: cfg, generator: c.generator, isProbe: strings.HasPrefix(cfg.Instance, "probe")}
+	if p.isProbe {
+		p.group = &producerGroup{topic: cfg.Topic, batch: 1}
+	} else {
+		p.group = where(c.model.producers, func(g *producerGroup) bool { return strings.HasPrefix(cfg.Instance, g.name) })[0]
+	}
+
 	if c.model.target.buffers {
 		return bufferedProducer{p}, nil
 	}
@@ -221,6 +270,7 @@ type send struct {
 	queue     *queue
 	contents  []*content
 	timeout   *time.Timer
+	isRequest bool
 	abandoned bool // the run has stopped waiting for it
 }
 
@@ -233,6 +283,11 @@ func (p *producer) Send(m *driver.Message) {
 		queues = routed
 	}
 	s := &send{original: m, id: uint64(m.Producer)<<24 + uint64(m.Sequence), queue: queues[turn%len(queues)]}
+	s.isRequest = m.Request
+	if p.isProbe {
+		s.id += 1 << 50
+	}
+
 	items := m.Batch
 	if len(items) == 0 {
 		items = []driver.Item{{Tag: m.Tag, Key: m.Key, Body: m.Body, Properties: m.Properties}}
@@ -250,9 +305,16 @@ func (p *producer) Send(m *driver.Message) {
 		} else if !m.DeliverAt.IsZero() {
 			logged.due = m.DeliverAt.Sub(epoch).Truncate(ms)
 		}
-		p.log.messages = append(p.log.messages, logged)
-		s.contents = append(s.contents,
-			&content{message: logged, id: s.id + uint64(i), body: bytes.Clone(item.Body), identity: property(item.Properties, driver.IdentityProperty)})
+
+		c := &content{
+			message: logged, id: s.id + uint64(i), body: bytes.Clone(item.Body), tag: logged.tag, key: logged.key,
+			priority: m.Priority, identity: property(item.Properties, driver.IdentityProperty), properties: clone(item.Properties),
+		}
+		s.contents = append(s.contents, c)
+		if !p.isProbe {
+			p.log.messages = append(p.log.messages, logged)
+			p.alter(c)
+		}
 	}
 	if p.closed {
 		p.report(s, driver.Result{Outcome: driver.Unsent, Offset: -1})
@@ -267,7 +329,21 @@ func (p *producer) Send(m *driver.Message) {
 	p.running.Add(1)
 	silence := map[bool]driver.Outcome{false: driver.Timeout, true: driver.NoReply}[m.Request]
 	s.timeout = p.after(p.reserve(p.cfg.Timeout+p.vary(100*us, "timeout", s.id)), func() { p.finish(s, s.result(silence, 0)) })
-	p.after(p.reserve(p.vary(p.target.latency/2, "request", s.id)), func() { p.arrive(s) })
+
+	transit := p.vary(p.target.latency/2, "request", s.id)
+	if p.has("stored late", s.id) {
+		transit += p.cfg.Timeout + 500*ms
+	}
+	p.after(p.reserve(transit), func() { p.arrive(s) })
+}
+
+// clone copies properties, whose strings the engine may overwrite after a send.
+func clone(all []driver.Property) driver.PropertyList {
+	copied := make(driver.PropertyList, len(all))
+	for i, p := range all {
+		copied[i] = driver.Property{Name: strings.Clone(p.Name), Value: strings.Clone(p.Value)}
+	}
+	return copied
 }
 
 func property(all []driver.Property, name string) string {
@@ -280,11 +356,20 @@ func property(all []driver.Property, name string) string {
 }
 
 func (s *send) result(o driver.Outcome, code int32) driver.Result {
-	return driver.Result{Outcome: o, Code: code, Remark: fmt.Sprint("remark ", code), Broker: s.queue.broker, Queue: int32(s.queue.queue), Offset: -1}
+	remark := "remark " + strconv.Itoa(int(code))
+	return driver.Result{Outcome: o, Code: code, Remark: remark, Broker: s.queue.broker, Queue: int32(s.queue.queue), Offset: -1}
+}
+
+func (s *send) logArrival() {
+	for _, c := range s.contents {
+		c.message.arrived = now()
+	}
 }
 
 // arrive lets a send wait for its broker.
 func (p *producer) arrive(s *send) {
+	s.logArrival()
+
 	broker := s.queue.broker
 	if d := p.remaining(broker, "freeze"); d > 0 {
 		p.after(p.reserve(d+p.vary(ms, "thaw", s.id)), func() { p.arrive(s) })
@@ -296,7 +381,21 @@ func (p *producer) arrive(s *send) {
 	}
 }
 
+func (p *producer) rejects(s *send) bool {
+	rejectsSome := p.remaining(s.queue.broker, "reject some") > 0 && p.hash("reject some", s.id) < p.hazard.rejects
+	return rejectsSome || p.remaining(s.queue.broker, "reject") > 0 || p.has("rejected", s.id)
+}
+
+// hasResponder reports whether a consumer would reply to a request to a queue.
+func (m *model) hasResponder(q *queue) bool {
+	return m.remaining(q.broker, "withhold", "dispatch") == 0 && some(m.subscribers, func(s *subscriber) bool {
+		return strings.HasPrefix(q.topic, s.group.topic) && some(s.members, func(m *member) bool { return m.cfg.Reply != nil })
+	})
+}
+
 func (p *producer) serve(s *send) {
+	s.logArrival()
+
 	respond := func(r driver.Result) {
 		d := p.target.latency / 2
 		if p.has("slow", s.id) {
@@ -311,7 +410,7 @@ func (p *producer) serve(s *send) {
 		respond(driver.Result{Outcome: driver.Unsent, Offset: -1})
 	case p.has("busy", s.id):
 		respond(s.result(driver.Busy, 2))
-	case p.has("rejected", s.id):
+	case p.rejects(s):
 		respond(s.result(driver.Rejected, 14))
 	case p.has("vanished", s.id):
 	case p.has("no response", s.id):
@@ -319,7 +418,11 @@ func (p *producer) serve(s *send) {
 	case p.has("flush timeout", s.id):
 		p.accept(s)
 		respond(s.result(driver.FlushDiskTimeout, 10))
-	case p.group.kind == "request":
+	case s.isRequest && p.isProbe:
+		if p.hasResponder(s.queue) {
+			respond(s.result(driver.Acked, 0))
+		}
+	case s.isRequest:
 		s.contents[0].reply = func() { respond(s.result(driver.Acked, 0)) }
 		p.accept(s)
 	default:
@@ -329,7 +432,17 @@ func (p *producer) serve(s *send) {
 
 // accept stores the messages of a send, now or when they are due, and returns the acknowledgement.
 func (p *producer) accept(s *send) driver.Result {
-	ack, first, copies := s.result(driver.Acked, 0), s.contents[0].message, 1
+	ack := s.result(driver.Acked, 0)
+	first := s.contents[0].message
+	namesOffset := first.due == 0 && p.group.kind != "transaction" && !p.hazard.hidesOffsets
+	if namesOffset {
+		ack.Offset = int64(len(s.queue.entries) + s.queue.discarded)
+	}
+	if p.isProbe || p.discard(s) {
+		return ack
+	}
+
+	copies := 1
 	if p.has("resent", s.id) && s.original != nil {
 		p.cfg.Resend(s.original, s.result(driver.Timeout, 0))
 		for _, c := range s.contents {
@@ -350,18 +463,33 @@ func (p *producer) accept(s *send) driver.Result {
 	switch {
 	case first.rollsBack && !p.has("visible", s.id):
 	case first.undecided:
-		p.after(p.reserve(p.vary(checkDelay, "check", s.id)), store)
+		p.after(p.reserve(p.hazard.checkDelay+p.vary(checkDelay, "check", s.id)), store)
 	case first.due > 0 && !p.has("early", s.id):
-		p.after(p.reserve(max(0, first.due-now())+p.vary(20*ms, "timer", s.id)), store)
+		p.after(p.reserve(max(0, first.due-now())+p.hazard.timerDelay+p.vary(20*ms, "timer", s.id)), store)
 	case first.due > 0 || p.group.kind == "transaction":
 		store()
 	default:
-		if ack.Offset = int64(len(s.queue.entries)); copies == 1 && p.has("misplaced", s.id) {
+		if copies == 1 && p.has("misplaced", s.id) {
 			ack.Queue += misplacement
 		}
 		store()
 	}
 	return ack
+}
+
+// discard reports whether the broker acknowledges a send without storing it. That leaves no hole in the queue: either the next
+// message gets the same offset, or the broker stores nothing more.
+func (p *producer) discard(s *send) bool {
+	if p.remaining(s.queue.broker, "discard") > 0 {
+		s.queue.discarded += len(s.contents)
+	} else if !p.has("discarded", s.id) {
+		return false
+	}
+
+	for _, c := range s.contents {
+		p.logDestruction(c.message)
+	}
+	return true
 }
 
 func (p *producer) finish(s *send, r driver.Result) {
@@ -395,7 +523,8 @@ func (p *producer) report(s *send, r driver.Result) {
 
 func (p *producer) Close(ctx context.Context) error {
 	unlock := p.lock()
-	if p.log.died == never || p.generator != p.fleet.victim {
+	isDead := p.log.died != never && p.generator == p.fleet.victim
+	if !isDead && !p.isProbe {
 		p.log.stopped = min(p.log.stopped, now())
 	}
 	p.closed = true

@@ -12,8 +12,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/workloads/driver"
 )
 
 const defaultSeeds = 200
@@ -49,41 +52,112 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// TestRegressionSeeds runs seeds beyond the default ones that once had a difference. A change to how scenarios are drawn
-// makes them ordinary seeds.
+// regressionSeeds are seeds beyond the default ones that once had a difference from the reference, so they get no hazard. A
+// change to how scenarios are drawn makes them ordinary seeds.
+var regressionSeeds = []uint64{
+	11961, 12309, 13982, 14071, 14078, 14233, 14845, 15250, 15443, 17509, 17897, 17927, 18651, 1798588639412, 1798588668271,
+}
+
 func TestRegressionSeeds(t *testing.T) {
 	t.Parallel()
-	for _, seed := range []uint64{
-		11961, 12309, 13982, 14071, 14078, 14233, 14845, 15250, 15443, 17509, 17897, 17927, 18651, 1798588639412, 1798588668271,
-	} {
+	for _, seed := range regressionSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkSeed(t, seed) })
 	}
 }
 
-// checkSeed returns the fields that it has checked.
-func checkSeed(t *testing.T, seed uint64) map[string]bool {
+func scenarioOf(seed uint64) *scenario {
 	s := drawScenario(seed)
+	if !slices.Contains(regressionSeeds, seed) {
+		s.drawHazard()
+	}
+	return s
+}
+
+// runAndDecode returns the model's log and run.json. It prints run.json and the scenario if there is only one seed.
+func runAndDecode(t *testing.T, s *scenario) (log *history, run map[string]any) {
 	log, encoded := runScenario(t, s)
-	var run map[string]any
+	if *seedCount == 1 {
+		t.Logf("%s\n%s", encoded, s)
+	}
+
 	if err := json.Unmarshal(encoded, &run); err != nil {
 		t.Fatal(err)
 	}
-	c := compareWithReference(s, log, run)
-	if *seedCount == 1 {
-		t.Logf("%s\n%s", encoded, s)
-	} else {
-		c.differences = c.differences[:min(len(c.differences), 5)]
+	return log, run
+}
+
+// checkSeed returns the fields that the reference has checked.
+func checkSeed(t *testing.T, seed uint64) (rules map[string]bool) {
+	s := scenarioOf(seed)
+	log, run := runAndDecode(t, s)
+
+	var problems []string
+	if s.hazard.name == "" {
+		c := compareWithReference(s, log, run)
+		problems, rules = c.differences, c.rules
 	}
-	if len(c.differences) > 0 {
-		t.Errorf("seed %d: %s\nreplay it with: make oracle SEED=%[1]d", seed, strings.Join(c.differences, "\n"))
+	if *seedCount > 1 {
+		problems = problems[:min(len(problems), 5)]
 	}
-	return c.rules
+	problems = append(problems, checkProperties(s, log, run)...)
+
+	worse := scenarioOf(seed)
+	worse.thresholds = slices.Clone(s.thresholds) // runScenario has removed those that the language refuses
+	if worsening := worse.drawWorsening(); worsening != "" {
+		_, worseRun := runAndDecode(t, worse)
+
+		// If the language refuses the new percentile, runScenario removes the original thresholds on that percentile too.
+		if len(worse.thresholds) >= len(s.thresholds) {
+			problems = append(problems, checkMonotonic(worsening, run, worseRun)...)
+		}
+	}
+
+	if len(problems) > 0 {
+		t.Errorf("seed %d: %s\nreplay it with: make oracle SEED=%[1]d", seed, strings.Join(problems, "\n"))
+	}
+	return rules
+}
+
+func TestProbesMeetTheBrokersAndLeaveNoTrace(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(&scenario{
+			topics: []topic{{name: "orders", count: 1, queues: 1}},
+			target: behaviour{brokers: []string{"broker-a", "broker-b"}, latency: ms},
+		})
+		m.onFirstUse = func() {}
+		m.fail("reject", "broker-b", never)
+
+		outcomes := map[string]driver.Outcome{}
+		p, err := client{model: m}.NewProducer(t.Context(), driver.ProducerConfig{
+			Instance: "probe-shop", Topic: "orders", Timeout: sec,
+			Done: func(_ *driver.Message, r driver.Result) { outcomes[r.Broker] = r.Outcome },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		topic := slices.Collect(maps.Keys(m.queues))[0]
+		for i := range 2 {
+			p.Send(&driver.Message{Topic: topic, Sequence: int64(i), Queue: int32(100 + i)})
+		}
+		if err := p.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+
+		if want := map[string]driver.Outcome{"broker-a": driver.Acked, "broker-b": driver.Rejected}; !maps.Equal(outcomes, want) {
+			t.Errorf("the outcomes are %v, want %v", outcomes, want)
+		}
+		if len(m.log.messages) > 0 || len(m.queues[topic][0].entries) > 0 || m.log.stopped != never {
+			t.Errorf("the probes have left a trace: %+v", m.log)
+		}
+	})
 }
 
 func TestSeedsReplay(t *testing.T) {
 	t.Parallel()
 	trace := func(seed uint64) (lines []string) {
-		log, _ := runScenario(t, drawScenario(seed))
+		log, _ := runScenario(t, scenarioOf(seed))
 		for _, m := range log.messages {
 			lines = append(lines, fmt.Sprint(m.producer, m.sequence, m.called, m.done, m.outcome))
 		}

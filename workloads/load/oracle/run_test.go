@@ -69,6 +69,10 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 		cfg.Broker["messageDelayLevel"] = ""
 	}
 	cfg.Measuring = func(ctx context.Context) { // it is exact even if a leaving member delays the closing of the producers
+		unlock := m.lock()
+		m.log.measuring = now()
+		unlock()
+
 		context.AfterFunc(ctx, func() {
 			defer m.lock()()
 			m.log.stopped = min(m.log.stopped, now())
@@ -126,7 +130,10 @@ func (m *model) scheduleTrouble(victim net.Conn, interrupt func()) {
 		})
 	}
 	for _, f := range m.target.failures {
-		duringLoad(f.from, func() { m.fail(f.kind, f.broker, f.to-f.from) })
+		duringLoad(f.from, func() {
+			m.fail(f.kind, f.broker, f.to-f.from)
+			m.log.unplanned = append(m.log.unplanned, m.failures[len(m.failures)-1])
+		})
 	}
 	duringLoad(m.fleet.death, func() { m.log.died = now(); _ = victim.Close() })
 	duringLoad(m.fleet.interruption, func() { m.log.interrupted = now(); interrupt() })

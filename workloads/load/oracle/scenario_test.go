@@ -26,6 +26,7 @@ type scenario struct {
 	interval   time.Duration
 	target     behaviour
 	fleet      fleet
+	hazard     hazard
 	others     otherSenders // only in a scenario without producers
 }
 
@@ -111,7 +112,13 @@ var anomalies = []string{
 	"delivered twice", "reordered", "corrupt", "foreign", "unseen", "early", "visible", "misplaced", "not retried", "not replayed",
 }
 
-// failure is a time in which a broker is frozen or killed, or only withholds its deliveries.
+// correctAnomalies are those that a correct target may have.
+var correctAnomalies = []string{
+	"slow", "busy", "rejected", "unsent", "flush timeout", "no response", "vanished", "resent", "foreign", "unseen", "stored late",
+}
+
+// failure is a time in which a broker is frozen or killed, or only withholds its deliveries. Hazards have more kinds: the
+// broker rejects all sends or some, discards what it acknowledges, or does not dispatch what it stores to its queues.
 type failure struct {
 	kind, broker string
 	span

@@ -74,5 +74,5 @@ func (t threshold) String() string {
 
 func (s *scenario) String() string {
 	text, _ := s.workload()
-	return fmt.Sprintf("%s# times in ns\n# target: %+v\n# generators: %+v", text, s.target, s.fleet)
+	return fmt.Sprintf("%s# times in ns\n# target: %+v\n# generators: %+v\n# hazard: %+v", text, s.target, s.fleet, s.hazard)
 }
