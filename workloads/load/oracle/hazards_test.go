@@ -62,7 +62,7 @@ func (s *scenario) drawHazard() {
 	s.hazard.unreadable = pick(d, "", "", "", "", "", "", "forbidden", "error")
 	s.hazard.hidesOffsets = d.chance(0.1)
 
-	family := pick(d, s.healthyKinds, s.messageHarms, s.messageHarms, s.brokerHarms, s.brokerHarms, s.slowKinds, s.slowKinds)
+	family := pick(d, s.healthyKinds, s.messageHarms, s.brokerHarms, s.slowKinds)
 	kind := pick(d, where(family(d), func(k hazardKind) bool { return k.applies })...)
 	s.hazard.name = kind.name
 	kind.add()
@@ -152,13 +152,14 @@ func (s *scenario) brokerHarms(d dice) []hazardKind {
 // slowKinds are behaviours of a correct target.
 func (s *scenario) slowKinds(d dice) []hazardKind {
 	delay := pick(d, 2*sec, 5*sec, 20*sec, 600*sec) + d.time(0, sec)
+	hasRetries := some(s.consumers, func(c *consumerGroup) bool { return c.fails })
 
 	return []hazardKind{
 		{"late dispatch", !s.hasEvent("rewind"), func() { s.addFailure(d, "dispatch", delay) }},
 		{"late deliveries", true, func() { s.addFailure(d, "withhold", delay) }},
 		{"late timers", s.sends("timer", "level"), func() { s.hazard.timerDelay = delay }},
 		{"late checks", s.sends("transaction"), func() { s.hazard.checkDelay = delay }},
-		{"late retries", some(s.consumers, func(c *consumerGroup) bool { return c.fails }), func() { s.hazard.retryDelay = delay }},
+		{"late retries", hasRetries, func() { s.hazard.retryDelay = delay }},
 		{"stored late", s.sends("ordered") || d.chance(0.3), func() { s.target.shares["stored late"] = pick(d, 0.005, 0.05) }},
 	}
 }
