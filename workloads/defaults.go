@@ -83,7 +83,7 @@ func (p *Plan) canCount(metric string) bool {
 	case p.ConsumesOnly():
 		return metric == results.KindCorrupt || metric == results.MetricUnrecovered
 	case len(p.Consumers) == 0:
-		return metric == results.KindLost || metric == results.KindOffsetConflict || metric == results.MetricUnrecovered
+		return slices.Contains([]string{results.KindLost, results.KindCorrupt, results.KindOffsetConflict, results.MetricUnrecovered}, metric)
 	}
 	return slices.ContainsFunc(p.Producers, func(g Producer) bool { return g.CanViolate(metric) })
 }

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"slices"
+	"time"
 
 	"rmqbench/results"
 )
@@ -31,8 +32,9 @@ func (a *account) received() *SequenceSet {
 // ReadBack has the messages of a run that were found in its topics after the load. Its memory is at most one bit for each
 // message. It is not safe for concurrent use.
 type ReadBack struct {
-	// Found has the intact messages, by producer number.
-	Found []SequenceSet
+	// Found has the messages by producer number, and Altered those of them that are not as they were sent. Altered may be
+	// shorter than Found.
+	Found, Altered []SequenceSet
 	// Complete means that the read has seen every message that the brokers had put into the topics or were about to.
 	Complete bool
 	// Dispatched has, by producer number and broker name, a message that was readable before the read began. A broker
@@ -50,6 +52,19 @@ func (l *Ledger) NeedsReadBack() bool {
 	return slices.ContainsFunc(l.accounts, func(a *account) bool {
 		return a.unsubscribed.Len() > 0 || slices.ContainsFunc(a.subs, isWaiting)
 	})
+}
+
+// LastUnsubscribedDue returns when the last of the held-back messages that have no subscriber is due. No delivery shows
+// when these messages can be read back. The result is before the run if there are none.
+func (l *Ledger) LastUnsubscribedDue() time.Time {
+	l.callMu.Lock()
+	defer l.callMu.Unlock()
+
+	var step int64
+	for _, a := range l.accounts {
+		step = max(step, a.lastUnsubscribedStep)
+	}
+	return time.UnixMilli(step * dueStepMillis)
 }
 
 // RecordReadBack compares the acknowledged and the received messages with those that are in the topics.
@@ -71,9 +86,20 @@ func (l *Ledger) RecordReadBack(read *ReadBack) {
 	}
 	l.readBack = true
 
+	for producer := range read.Altered {
+		for seq := range eachNumber(read.Altered[producer].Ranges()) {
+			l.accounts[producer].corrupt++
+			l.addViolation(storedViolation(results.KindCorrupt, producer, seq))
+		}
+	}
 	if read.Complete && len(l.subscribers) > 0 {
 		l.recordDisappeared(read.Found)
 	}
+}
+
+// storedViolation returns a violation that the read-back has found, and that concerns no particular group.
+func storedViolation(kind string, producer int, seq int64) results.Violation {
+	return violation(kind, "", results.Observation{Producer: producer, Sequence: seq, Queue: -1, Offset: -1})
 }
 
 // seenUntil returns the sequence number below which a read must have seen each stored message of a producer.

@@ -91,6 +91,7 @@ func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
 
 	if !subscribed {
 		a.unsubscribed.Add(seq)
+		a.lastUnsubscribedStep = max(a.lastUnsubscribedStep, e.dueStep)
 	}
 	if e.delayed || a.transactional {
 		a.deferred.Add(seq)

@@ -201,6 +201,8 @@ type account struct {
 	ackedBy       SequenceSet // the indices of the brokers that have acknowledged a message; only for Config.SharedTopics
 	// maxSpan bounds the messages in flight: message n+maxSpan was sent after message n had been acknowledged.
 	maxSpan int64
+	// lastUnsubscribedStep is when the last message without a subscriber is due, as in heldBack, or 0.
+	lastUnsubscribedStep int64
 
 	delays  bool            // some message was delayed
 	byPhase []SequenceSet   // the messages that were sent

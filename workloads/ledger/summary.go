@@ -159,7 +159,7 @@ func (f *summarizer) addUnsubscribed(a *account) {
 	}
 	for seq := range eachNumber(a.gone.And(&a.unsubscribed)) {
 		f.out.LostUnsubscribed++
-		f.addViolation(violation(results.KindLost, "", results.Observation{Producer: int(a.producer), Sequence: seq, Queue: -1, Offset: -1}))
+		f.addViolation(storedViolation(results.KindLost, int(a.producer), seq))
 	}
 }
 

@@ -43,6 +43,12 @@ func TestClientErrors(t *testing.T) {
 		stuck       bool // consumers receive nothing
 		result      results.Result
 		want, lacks string // in the reasons and the advice
+	}{
+		{"rejected to the end", rejected, time.Hour, true, results.ResultFail, "(pull) keep failing: NO_PERMISSION: pulling is [2J forbidden", moreTime},
+		{"rejected for a while", rejected, 4 * time.Second, true, results.ResultInconclusive, "failed client requests (pull): 2;", "keep failing"},
+		{"rejected without harm", rejected, time.Second, false, results.ResultPass, "", "keep failing"},
+		{"no connection", driver.ClientError{Op: driver.OpPull, Text: "no route to host"}, time.Hour, true, results.ResultInconclusive, "no route to host", moreTime},
+		{"flow control", driver.ClientError{Op: driver.OpPull, Code: 2, Text: "busy"}, time.Hour, false, results.ResultPass, "", "busy"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 const (
 	drainLinger        = 250 * time.Millisecond // how long nothing must be pending before the drain ends
 	idleAfter          = 3 * time.Second        // without a delivery, after which consumers count as idle
+	timerSlack         = 3 * time.Second        // how long after their due time messages without a subscriber are read back
 	deadLetterTimeout  = 10 * time.Second
 	deadLetterInterval = time.Second // between reads of the dead letter queues
 
@@ -68,7 +69,8 @@ func (co *coordinator) checkDrain(d *drain) (at time.Duration, ok bool) {
 		co.pollDeadLetters()
 	}
 	mayCome := !co.knowsOutstanding() && len(co.groups) > 0 && co.clock.Elapsed()-d.lastDelivery < idleAfter
-	if st.Sends > 0 || st.Deliveries > 0 || st.Retries > 0 || mayCome || !co.events.done.Load() {
+	awaitsDue := co.canReadBack() && co.clock.Since(co.collector.ledger.LastUnsubscribedDue()) < timerSlack
+	if st.Sends > 0 || st.Deliveries > 0 || st.Retries > 0 || mayCome || awaitsDue || !co.events.done.Load() {
 		d.settled = time.Time{}
 	} else if d.settled.IsZero() {
 		d.settled = co.clock.Timestamp()
