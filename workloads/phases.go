@@ -102,14 +102,16 @@ func (d *decoder) checkPhaseOrder() {
 	}
 }
 
-// addDrain appends a drain phase to a workload that sends, and has consumers or faults. Without one, messages still in
-// flight at the end would count as lost, and active faults would end early.
+// addDrain appends a drain phase to a workload that sends, and has consumers, faults, or messages that the broker holds
+// back. Without one, messages still in flight at the end would be unaccounted for, and active faults would end early.
 func (d *decoder) addDrain() {
-	n := len(d.plan.Phases)
-	if n == 0 || d.consumesOnly || len(d.plan.Consumers)+len(d.plan.Faults()) == 0 ||
-		slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { return p.Drain }) {
+	holdsBack := func(p Producer) bool { return p.Delay.enabled() || p.Transaction.Enabled() }
+	needsDrain := len(d.plan.Consumers)+len(d.plan.Faults()) > 0 || slices.ContainsFunc(d.plan.Producers, holdsBack)
+	hasDrain := slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { return p.Drain })
+	if len(d.plan.Phases) == 0 || d.consumesOnly || !needsDrain || hasDrain {
 		return
 	}
+
 	name := "drain"
 	if _, taken := d.phaseAt[name]; taken {
 		name = "final-drain"
