@@ -36,7 +36,8 @@ var importRules = []struct{ from, to string }{
 	{"workloads/load/internal/generator", "workloads/load/internal/clock workloads/load/internal/failover workloads/load/sysmon " +
 		"workloads/arrival " + observationPackages + enginePackages},
 	{"workloads/load/internal/accounting", observationPackages + "workloads/judge workloads workloads/driver results"},
-	{"workloads/load/...", "workloads/load/... workloads/arrival workloads/judge workloads/ledger profiles profiles/faults results/diagnosis " + enginePackages},
+	{"workloads/load/...", "workloads/load/... workloads/arrival workloads/judge workloads/ledger workloads/spool profiles " +
+		"profiles/faults results/diagnosis " + enginePackages},
 	{"workloads/runner", "workloads/... profiles/... results/... refbroker/filter"},
 	{"workloads/capacity", "workloads/... profiles results"},
 	{"workloads/kubernetes", "workloads/runner profiles/kubectl results"},

@@ -5,7 +5,8 @@
 // (long-lived clusters) and report.
 //
 // Commands reach the process only through a state, so that tests run them in-process and in parallel. All
-// output passes through a terminal.Writer. Results go to standard output, and progress to standard error.
+// output passes through a terminal.Writer. Results go to standard output, and progress to standard error. Notes
+// and live views are spooled, so that a run never waits for a held terminal or a full pipe.
 package main
 
 import (
@@ -27,7 +28,9 @@ import (
 	"rmqbench/report/tty"
 	"rmqbench/results/i18n"
 	"rmqbench/results/secret"
+	"rmqbench/workloads/load"
 	"rmqbench/workloads/runner"
+	"rmqbench/workloads/spool"
 )
 
 func main() {
@@ -78,6 +81,7 @@ type state struct {
 	mayDownload bool
 
 	stop    *interrupts     // set by main
+	display *spool.Queue    // of notes and live views; set by main
 	summary string          // printed last, after any error
 	noColor bool            // --no-color
 	verbose bool            // --verbose
@@ -88,11 +92,17 @@ type state struct {
 	confirmed []string        // what the user has consented to
 }
 
+// maxDisplayUpdates bounds the notes and intervals that wait for the reader of the output.
+const maxDisplayUpdates = 1000
+
 // main runs the command line and returns the exit code.
 func (s *state) main(ctx context.Context) int {
 	s.stdout, s.stderr = terminal.NewWriter(s.stdout), terminal.NewWriter(s.stderr)
 	s.stop, s.runs = s.newInterrupts(ctx), new(runner.History)
 	defer s.stop.release()
+	s.display = spool.New(maxDisplayUpdates)
+	defer s.display.Flush()
+
 	s.findLanguage(s.args)
 	root := newRoot(s)
 	if s.language() != locale.English {
@@ -161,20 +171,29 @@ func (s *state) sprintf(format string, args ...any) string {
 	return s.language().Text(i18n.Sprintf(format, args...))
 }
 
-// logf writes to standard error, and ignores errors.
+// logf writes to standard error, and ignores errors. Like printf and printJSON, it waits for the reader of the output,
+// so it must not be called during a run.
 func (s *state) logf(format string, args ...any) {
+	s.display.Flush()
 	_, _ = io.WriteString(s.stderr, s.sprintf(format, args...))
 }
 
-// note writes a line to standard error.
-func (s *state) note(text i18n.Message) { s.logf("%s\n", text) }
+// note writes a line to standard error, without waiting for it.
+func (s *state) note(text i18n.Message) {
+	write := func(line i18n.Message) { _, _ = io.WriteString(s.stderr, s.sprintf("%s\n", line)) }
+	s.display.Offer(func() { write(text) }, func(n int) { write(load.DescribeSkipped(n)) })
+}
 
 func (s *state) printf(format string, args ...any) error {
+	s.display.Flush()
 	_, err := io.WriteString(s.stdout, s.sprintf(format, args...))
 	return err
 }
 
-func (s *state) printJSON(v any) error { return json.NewEncoder(s.stdout).Encode(v) }
+func (s *state) printJSON(v any) error {
+	s.display.Flush()
+	return json.NewEncoder(s.stdout).Encode(v)
+}
 
 // terminalOptions returns the rendering options for w, and whether w is a terminal.
 func (s *state) terminalOptions(w io.Writer) (opt tty.Options, isTerminal bool) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"path/filepath"
-	"sync"
 
 	"rmqbench/report"
 	"rmqbench/report/live"
@@ -12,7 +11,9 @@ import (
 	"rmqbench/results"
 	"rmqbench/results/export"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads/load"
 	"rmqbench/workloads/runner"
+	"rmqbench/workloads/spool"
 )
 
 // runPrinter is the runner.SeriesObserver of the commands. It shows each run while it is in progress,
@@ -93,10 +94,11 @@ func (p *runPrinter) summarize() {
 }
 
 // liveView is the runner.LoadObserver that shows a run in progress: as a redrawn block on a terminal, otherwise
-// as lines or JSON. It ignores write errors, which should not fail a measurement.
+// as lines or JSON. It ignores write errors, which should not fail a measurement. Its methods never wait for
+// the output, so /metrics stays current while nobody reads the view.
 type liveView struct {
-	mu       sync.Mutex
-	live     *live.View
+	display  *spool.Queue
+	live     *live.View       // only the jobs of display use it
 	brief    bool             // show only notes
 	loading  func()           // is called when the load has made progress
 	endpoint *export.Endpoint // nil without --metrics
@@ -120,7 +122,7 @@ func (p *runPrinter) newView(title string) *liveView {
 		opt.ControlTag = screen.ControlTag
 		opt.Width = func() int { return s.screen().Width } // the window may be resized
 	}
-	return &liveView{live: live.New(w, opt), brief: p.brief, endpoint: p.endpoint, loading: func() {
+	return &liveView{display: s.display, live: live.New(w, opt), brief: p.brief, endpoint: p.endpoint, loading: func() {
 		if p.drill {
 			s.stop.drilling.Store(true)
 		}
@@ -141,19 +143,17 @@ func (v *liveView) Progress(snap results.Snapshot) {
 	if v.brief {
 		return
 	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	_ = v.live.Show(snap)
+
+	snap.Latencies = nil // the view needs no histograms, and they are too large to wait in the queue
+	v.display.Offer(func() { _ = v.live.Show(snap) }, v.reportSkip)
 }
 
 func (v *liveView) Note(text i18n.Message) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	_ = v.live.Note(text)
+	v.display.Offer(func() { _ = v.live.Note(text) }, v.reportSkip)
 }
 
+func (v *liveView) reportSkip(n int) { _ = v.live.Note(load.DescribeSkipped(n)) }
+
 func (v *liveView) done() {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	_ = v.live.Done()
+	v.display.Add(func() { _ = v.live.Done() })
 }

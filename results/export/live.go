@@ -52,11 +52,14 @@ func Serve(address string) (*Endpoint, error) {
 	return m, nil
 }
 
-// Close stops the endpoint, and waits for scrapes in progress.
+// Close stops the endpoint, and waits a while for scrapes in progress.
 func (m *Endpoint) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	err := m.server.Shutdown(ctx)
+	if errors.Is(err, context.DeadlineExceeded) { // a stalled scraper must not fail the run
+		err = m.server.Close()
+	}
 	if served := <-m.served; !errors.Is(served, http.ErrServerClosed) {
 		err = errors.Join(err, served)
 	}

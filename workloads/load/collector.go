@@ -30,8 +30,7 @@ const (
 )
 
 // collector moves the data of a run. In each round it pulls a report from all generators into the accounting. It passes
-// windows and intervals on to the judge and to the output. Rounds continue while the output blocks, so that the
-// generators' journals do not grow.
+// windows and intervals on to the judge and to the output. It never waits for the output.
 type collector struct {
 	generators fleet
 	clock      *clock.Run
@@ -87,10 +86,11 @@ func (c *collector) startIntervals(length time.Duration) {
 	})
 }
 
-// close ends the rounds and the last interval, which is shorter than the others.
+// close ends the rounds and the last interval, which is shorter than the others. It waits until all intervals are written.
 func (c *collector) close() {
 	close(c.quit)
 	c.running.Wait()
+	c.out.disk.Flush()
 }
 
 // view calls f between two rounds.
@@ -214,7 +214,7 @@ func (c *collector) runIntervals(length time.Duration) {
 		case last || c.clock.Elapsed() >= next:
 			snapshot, ended := c.endInterval(last)
 			c.samplers.addNodeSamples(&snapshot.Point)
-			c.out.writeInterval(snapshot, ended.From, ended.To, c.ledger)
+			c.out.addInterval(snapshot, ended.From, ended.To, c.ledger)
 			from = ended.To
 		default:
 			c.view(func(a *accounting.Aggregator) {

@@ -68,7 +68,7 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 	for _, id := range cfg.EarlierRuns {
 		co.earlierRuns = append(co.earlierRuns, layout.Hash(id))
 	}
-	out := &output{sink: cfg.Out, progress: cfg.Progress, ledgerPath: cfg.Ledger, clock: c, end: co.end}
+	out := newOutput(cfg, c, co.end)
 	samplers := &samplers{
 		lag: newLagPoller(co.admin.lag, l), slaves: newReplicaPoller(co.admin.replication, c, replicaInterval(cfg.Plan, cfg.External)),
 		live: co.live, nodes: cfg.Nodes, nodeStates: cfg.NodeStates, target: cfg.Sampler,
@@ -89,9 +89,13 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 }
 
 func (co *coordinator) run(ctx context.Context) (r *results.Run, err error) {
+	out := co.collector.out
+	defer out.display.Flush()
 	if co.cfg.ShowErrors != nil {
-		defer startErrorFeed(&co.collector.errors, co.protocol, co.cfg.ShowErrors)()
+		show := func(m i18n.Message) { out.show(func() { co.cfg.ShowErrors(m) }) }
+		defer startErrorFeed(&co.collector.errors, co.protocol, show)()
 	}
+
 	defer func() {
 		leftovers := co.removeCreated()
 		if !leftovers.IsZero() && r != nil {

@@ -34,6 +34,9 @@ import (
 )
 
 // Config configures a run. Plan and Driver are required.
+//
+// Progress, Notice and ShowErrors are called one at a time, and may block: the measurement goes on, and Run waits for them
+// only before it returns. If too many calls are waiting, further calls are skipped, and Notice receives their number.
 type Config struct {
 	Plan   *workloads.Plan
 	Driver driver.Driver
@@ -87,11 +90,11 @@ type Config struct {
 	// Ledger is the path at which the ledger is saved during the run (see ledger.Recover), or empty.
 	Ledger   string
 	Out      Sink                   // nil: nothing is written
-	Progress func(results.Snapshot) // called by the collector once an interval; may be nil
+	Progress func(results.Snapshot) // called once an interval; may be nil
 	Nodes    func() []profiles.Node // the current nodes, whose PIDs are monitored; may be nil
 	Faults   FaultInjector          // nil: fault events fail
 	Exits    <-chan profiles.Exit   // nodes that died; the first exit ends the run as incomplete
-	Log      *slog.Logger           // nil: slog.Default()
+	Log      *slog.Logger           // nil: slog.Default(); clients write to it, so it should not block
 	Clock    Clock                  // nil: the real clock
 
 	// ShowErrors is called once a second for each kind of error that clients had, failed sends included. It may be nil.
@@ -191,7 +194,8 @@ func InNamespace(namespace, name string) string { return layout.InNamespace(name
 func OwnName(namespace, name, runID string) string { return layout.OwnName(namespace, name, runID) }
 
 // Sink writes measurements during the run, so that the measurements survive if the generator dies. The coordinator calls a
-// Sink from one goroutine, about once an interval. An error ends the run as incomplete.
+// Sink from one goroutine, about once an interval. The measurement does not wait for a Sink. An error ends the run as
+// incomplete, and so does a Sink that falls far behind.
 type Sink interface {
 	// Point appends one line to the timeline.
 	Point(p results.Point) error

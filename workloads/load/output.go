@@ -9,24 +9,62 @@ import (
 	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/load/internal/accounting"
 	"rmqbench/workloads/load/internal/clock"
+	"rmqbench/workloads/spool"
 )
 
 const (
 	ledgerSaveInterval = 5 * time.Second // minimum
 	ledgerSaveFactor   = 20              // saving takes at most 1/20 of the time
+
+	// maxSpooled bounds the intervals that wait for the disk, and those that wait for the display.
+	maxSpooled = 120
 )
 
-// output writes the results of a run as they come. The first error ends the run. An output is not safe for
-// concurrent use.
+// output writes and shows the results of a run as they come. Its callers wait neither for the disk nor for the display,
+// and these do not wait for each other. A display that is too slow misses intervals. The files never do: the run ends
+// if the disk is too slow, or at its first error.
 type output struct {
 	sink       Sink // sink, progress and ledgerPath are optional; see Config
 	progress   func(results.Snapshot)
+	notice     func(i18n.Message)
 	ledgerPath string
 
-	clock          *clock.Run
-	end            *ending
+	clock         *clock.Run
+	end           *ending
+	disk, display *spool.Queue
+
+	// Only the jobs of disk use these fields, until finish.
 	nextLedgerSave time.Time
 	err            error
+}
+
+func newOutput(cfg Config, c *clock.Run, end *ending) *output {
+	return &output{
+		sink: cfg.Out, progress: cfg.Progress, notice: cfg.Notice, ledgerPath: cfg.Ledger,
+		clock: c, end: end, disk: spool.New(maxSpooled), display: spool.New(maxSpooled),
+	}
+}
+
+// DescribeSkipped tells the reader of a live display that it has missed n intervals and notes.
+func DescribeSkipped(n int) i18n.Message {
+	return i18n.Sprintf("%d updates were skipped here, because the output was not read in time. The measurement was not affected.", n)
+}
+
+// show calls a callback of Config, without waiting for it.
+func (o *output) show(callback func()) {
+	o.display.Offer(callback, func(n int) { o.notice(DescribeSkipped(n)) })
+}
+
+// addInterval passes an interval on to the disk and to the display.
+func (o *output) addInterval(s results.Snapshot, from, to time.Duration, l *ledger.Ledger) {
+	if isFull := o.disk.Add(func() { o.writeInterval(s, from, to, l) }); isFull {
+		o.end.abort(i18n.Coded("results.diskTooSlow", "the run was stopped after %s because %d intervals of results are waiting "+
+			"for the disk: choose an --out on a faster disk", i18n.Tenths(to), maxSpooled))
+	}
+
+	if o.progress != nil {
+		o.show(func() { o.progress(s) })
+	}
 }
 
 func (o *output) writeInterval(s results.Snapshot, from, to time.Duration, l *ledger.Ledger) {
@@ -38,17 +76,16 @@ func (o *output) writeInterval(s results.Snapshot, from, to time.Duration, l *le
 			}
 		}
 	}
+
 	if !o.clock.Now().Before(o.nextLedgerSave) {
 		o.saveLedger(l)
 	}
+
 	if o.err != nil {
 		o.end.abort(i18n.Coded("results.writeFailed",
 			"results could not be written %s into the run (%v): free disk space or choose another --out; what was "+
 				"written until then is kept",
 			i18n.Tenths(to), o.err))
-	}
-	if o.progress != nil {
-		o.progress(s)
 	}
 }
 
@@ -65,10 +102,13 @@ func ledgerSaveDelay(took time.Duration) time.Duration {
 	return max(ledgerSaveInterval, ledgerSaveFactor*took)
 }
 
-// finish writes the final ledger and the histograms of whole phases. It returns the first error of the run.
+// finish writes the final ledger and the histograms of whole phases. It returns the first error of the run. The disk's
+// queue must have been flushed.
 func (o *output) finish(a *accounting.Aggregator) error {
-	if o.saveLedger(a.Ledger); o.sink == nil || o.err != nil {
+	o.saveLedger(a.Ledger)
+	if o.sink == nil || o.err != nil {
 		return o.err
 	}
+
 	return a.WritePhaseHistograms(o.sink.Interval)
 }

@@ -41,7 +41,7 @@ func (co *coordinator) announceTopology(ctx context.Context) error {
 	}
 	co.collector.samplers.topology = &t
 	for _, f := range diagnosis.OfTopology(nil, &t) {
-		co.cfg.Notice(f.Message())
+		co.collector.out.show(func() { co.cfg.Notice(f.Message()) })
 	}
 	return nil
 }

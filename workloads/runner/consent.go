@@ -44,6 +44,8 @@ func (r *run) confirmSending(ctx context.Context, topics []string, blind bool) e
 				"and the run's first poll already moves the group's offsets.", receivers, c.Name)
 		}
 	}
+
+	r.observer.calls.Flush() // the question must come after the notes so far
 	return r.Options.confirm(ctx, i18n.Sprintf("The run sends test messages to the existing topic %s.\n%s", results.ListNames(topics), receivers))
 }
 

@@ -59,6 +59,7 @@ func (j *Job) Features(ctx context.Context, dir string) (result *results.Feature
 		return nil, UsageError(err)
 	}
 	r := j.newRun(noteObserver(j.Options.notice), nil)
+	defer r.observer.calls.Flush()
 	r.dir, r.result = dir, &results.Run{Started: time.Now().UTC()}
 	err = r.withLog(ctx, func(ctx context.Context) error {
 		return r.withTarget(ctx, func(ctx context.Context, cluster profiles.Cluster) (err error) {

@@ -214,14 +214,14 @@ func (r *run) followRemote(ctx context.Context) (outcome, error) {
 }
 
 func (r *run) relay(e event) {
-	switch o, followsLoad := r.observer.(LoadObserver); {
+	switch {
 	case e.Progress != nil:
 		r.observer.Progress(e.Progress.unpack())
 	case e.Brokers != nil:
 		r.Options.Inspect(*e.Brokers)
 	case e.LoadStarting == nil:
 		r.observer.Note(e.Note)
-	case followsLoad:
-		o.LoadStarting(e.LoadStarting)
+	default:
+		r.observer.LoadStarting(e.LoadStarting)
 	}
 }

@@ -210,6 +210,7 @@ func (c *coordinator) start(ctx context.Context, conn *rpc.Conn, request startRe
 		defer cancel(nil)
 		r := job.newRun(events, nil)
 		err := r.measureForRemote(runCtx, request)
+		r.observer.calls.Flush() // the end must be the last event
 		end := outcomeOf(err)
 		gone := func(g load.Generator) bool { return g.Conn.Context().Err() != nil }
 		if i := slices.IndexFunc(c.fleet.generators, gone); ctx.Err() != nil {
@@ -243,7 +244,7 @@ func (r *run) measureForRemote(ctx context.Context, request startRequest) (err e
 	return errors.Join(err, r.writer.Save(r.result), r.writer.Close())
 }
 
-// eventQueue is the LoadObserver of a coordinator's run. It drops progress rather than let a slow stream delay the run.
+// eventQueue is the LoadObserver of a coordinator's run. It blocks while the stream is slow, as any Observer may.
 type eventQueue struct {
 	events chan event
 	ctx    context.Context // of the connection
@@ -275,8 +276,4 @@ func (q *eventQueue) LoadStarting(run *results.Run) {
 	q.push(event{LoadStarting: new(results.WithoutSecrets(*run))})
 }
 
-func (q *eventQueue) Progress(s results.Snapshot) {
-	if len(q.events) < cap(q.events)/2 {
-		q.push(event{Progress: packSnapshot(s)})
-	}
-}
+func (q *eventQueue) Progress(s results.Snapshot) { q.push(event{Progress: packSnapshot(s)}) }

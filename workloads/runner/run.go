@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"os"
@@ -25,9 +26,11 @@ import (
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/load"
 	"rmqbench/workloads/sampling"
+	"rmqbench/workloads/spool"
 )
 
-// Observer follows a run. Its methods may be called concurrently, and should return quickly.
+// Observer follows a run. Its methods are called one at a time. A run waits for them only when its results are saved. An
+// Observer that falls far behind misses calls, and gets a note with their number.
 type Observer interface {
 	// Note receives a sentence for the user, such as which target is being started.
 	Note(i18n.Message)
@@ -49,7 +52,7 @@ func (nopObserver) Progress(results.Snapshot) {}
 // run is one execution of a Job.
 type run struct {
 	*Job
-	observer Observer
+	observer spooledObserver
 	shared   *SharedTarget // keeps the target up for other workloads; nil if the run owns its target
 
 	dir             string
@@ -58,7 +61,7 @@ type run struct {
 	result          *results.Run // what is known so far
 	writer          *results.Writer
 	log             *slog.Logger
-	logFile         *os.File       // the file behind log; generators append their lines to it
+	logFile         io.Writer      // the file behind log; generators append their lines to it
 	owner           *dirlock.Lock  // held while the nodes have temporary data
 	found           []i18n.Message // warnings about the running target
 	discardsCommits bool           // see load.Config
@@ -83,10 +86,14 @@ func (j *Job) newRun(observer Observer, shared *SharedTarget) *run {
 	if observer == nil {
 		observer = nopObserver{}
 	}
-	return &run{Job: j, observer: observer, shared: shared, suffix: fmt.Sprintf("%06x", rand.N(1<<24))}
+
+	spooled := spooledObserver{next: observer, calls: spool.New(maxObserverCalls)}
+	return &run{Job: j, observer: spooled, shared: shared, suffix: fmt.Sprintf("%06x", rand.N(1<<24))}
 }
 
 func (r *run) execute(ctx context.Context) (*results.Record, error) {
+	defer r.observer.calls.Flush()
+
 	if err := r.createRecord(); err != nil {
 		return nil, UsageError(err)
 	}
@@ -113,7 +120,15 @@ func (r *run) withLog(ctx context.Context, measure func(context.Context) error) 
 		return usagef("creating the log of the run: %w", err)
 	}
 	defer logFile.Close()
-	r.log, r.logFile = slog.New(slog.NewTextHandler(logFile, nil)), logFile
+
+	// Clients log their errors, and must not wait for the disk.
+	lines, direct := spool.New(maxLogLines), slog.New(slog.NewTextHandler(logFile, nil))
+	defer lines.Flush()
+	r.logFile = spool.Writer{Queue: lines, To: logFile, ReportSkip: func(n int) {
+		direct.Warn("lines of the log were dropped", "count", n)
+	}}
+	r.log = slog.New(slog.NewTextHandler(r.logFile, nil))
+
 	return measure(ctx)
 }
 
@@ -329,9 +344,7 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 		defer r.claimNames(ctx, admin)()
 		r.announceOwnTopics(ctx, admin)
 	}
-	if o, ok := r.observer.(LoadObserver); ok {
-		o.LoadStarting(r.result)
-	}
+	r.observer.LoadStarting(r.result)
 	r.inspect(ctx, cluster)
 	var showErrors func(i18n.Message)
 	if r.Options.Verbose {

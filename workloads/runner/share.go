@@ -55,7 +55,7 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 	defer r.endGenerators()
 	if err := load.CallAll(fleet.generators, func(i int, conn *rpc.Conn) error {
 		logMethod.Handle(conn, func(_ context.Context, line string) (rpc.None, error) {
-			_, err := r.logFile.WriteString(line)
+			_, err := r.logFile.Write([]byte(line))
 			return rpc.None{}, err
 		})
 		own := a
