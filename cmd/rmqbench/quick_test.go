@@ -83,11 +83,18 @@ func TestQuickShotOnExistingTopic(t *testing.T) {
 		return execute(t, append([]string{"run", "--rate", "100/s", "--duration", "200ms", "--out", t.TempDir(), "--quiet",
 			"--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m", "--set", "thresholds=[lost == 0, send.errorRate < 100%]"}, args...)...)
 	}
-	stdout, stderr, code := shot("--endpoint", cluster.Proxy(), "--topic", "orders", "--group", "bench", "--yes")
+	existing := []string{"--endpoint", cluster.Proxy(), "--topic", "orders", "--group", "bench", "--yes"}
+	if _, stderr, code := shot(existing...); code != exitUsage || !strings.Contains(stderr, "--set allowSharedGroups=bench") {
+		t.Errorf("without permission: exit code %d: %s", code, stderr)
+	}
+
+	stdout, stderr, code := shot(append(existing, "--set", "allowSharedGroups=bench")...)
 	if code != exitOK || !strings.Contains(stdout, "messages lost 0") {
 		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
-	if _, stderr, code = shot("--endpoint", cluster.Proxy()); code != exitUsage || !strings.Contains(stderr, "--topic and --group") {
+
+	_, stderr, code = shot("--endpoint", cluster.Proxy(), "--set", "allowSharedGroups=true")
+	if code != exitUsage || !strings.Contains(stderr, "--topic and --group") {
 		t.Errorf("without a topic: exit code %d: %s", code, stderr)
 	}
 }

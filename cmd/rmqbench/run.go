@@ -53,7 +53,7 @@ func newRun(s *state) *cobra.Command {
 			"Ctrl-C ends the run cleanly and keeps what was measured; a second Ctrl-C aborts it.",
 		Example: "  rmqbench run flashsale.yaml\n" +
 			"  rmqbench run --rate 5000/s --duration 30s --size 1KiB\n" +
-			"  rmqbench run --rate 500/s --endpoint 10.0.0.1:8081 --topic orders --group bench\n" +
+			"  rmqbench run --rate 500/s --endpoint 10.0.0.1:8081 --topic orders --group bench --set allowSharedGroups=bench\n" +
 			"  rmqbench run flashsale.yaml --profile java-single --driver wire\n" +
 			"  rmqbench run my.yaml --namesrv 10.0.0.1:9876\n" +
 			"  rmqbench run my.yaml --namesrv 10.0.0.1:9876 --set accessKey=bench --set tls=true\n" +

@@ -30,17 +30,12 @@ func TestFlashSaleThroughJavaProxy(t *testing.T) {
 // flashSaleThroughProxy runs flashsale.yaml with each driver in turn, and requires a valid run that loses nothing.
 func flashSaleThroughProxy(t *testing.T, p *profiles.Profile, drivers []string, args ...string) {
 	endpoint := startShopCluster(t, p)
-	account := []string{"--endpoint", endpoint, "--set", "accessKey=shop", "--yes"}
+	account := []string{"--endpoint", endpoint, "--set", "accessKey=shop", "--set", "allowSharedGroups=true", "--yes"}
 	// The account has no other topic.
 	runOnColdJava(t, 2, "no permission", append([]string{"run", "smoke.yaml", "--set", "secretKey=shop-secret"}, account...))
 	for _, name := range drivers {
 		home := t.TempDir()
-		harness.Attempt(t, func() (err error) { // the requests of the clients and of the proxy time out after 3 s
-			defer func() {
-				if err != nil { // the run may have left a backlog
-					args = append(slices.Clip(args), "--set", "allowSharedGroups=true")
-				}
-			}()
+		harness.Attempt(t, func() error { // the requests of the clients and of the proxy time out after 3 s
 			c := rmqbench(t, slices.Concat([]string{"run", "flashsale.yaml", "--driver", name, "--out", "sale"}, account, args)...)
 			c.Env = append(c.Env, "RMQBENCH_SECRET_KEY=shop-secret", "HOME="+home)
 			c.start(t)

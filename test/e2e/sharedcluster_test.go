@@ -18,7 +18,6 @@ import (
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/clientgo"
-	"rmqbench/workloads/driver/clientgrpc"
 	"rmqbench/workloads/driver/wire"
 )
 
@@ -48,17 +47,19 @@ func checkSharedCluster(t *testing.T, n int, c sharedCluster, states ...string) 
 	remoting, grpc := "--set provision=false --namesrv "+c.nameServer, "--endpoint "+c.endpoint
 	for _, state := range states {
 		for name, run := range map[string]neighborRun{
-			"client-go":   {args: remoting},
-			"wire":        {args: remoting + " --driver wire --generators 2", consumer: "members: 2, tags: [test], from: last"},
-			"grpc":        {args: grpc + " --generators 2", consumer: "members: 2, mode: pop, invisible: 10s", grpcApplication: true},
-			"client-grpc": {args: grpc + " --driver client-grpc", consumer: "mode: pop, invisible: 10s", grpcApplication: true},
+			"client-go": {args: remoting},
+			"wire":      {args: remoting + " --driver wire --generators 2", consumer: "members: 2, tags: [test], from: last"},
 		} {
 			checks[state+"-"+name] = func(s *shop) { s.checkApplication(state, run) }
 		}
 	}
-	checks["down-popped"] = func(s *shop) { s.checkApplication("down", neighborRun{args: remoting + " " + grpc}) }
-	for _, name := range []string{"grpc", "client-grpc"} {
-		checks["attempts-"+name] = func(s *shop) { s.checkAttempts(grpc + " --driver " + name) }
+	for name, args := range map[string]string{
+		"grpc":        grpc + " --generators 2",
+		"client-grpc": grpc + " --driver client-grpc",
+		"both":        remoting + " " + grpc,
+		"wire":        remoting + " --driver wire",
+	} {
+		checks["pop-"+name] = func(s *shop) { s.checkPopIsRefused(args) }
 	}
 	harness.RunConcurrently(t, n, checks, func(t *testing.T, check func(*shop)) {
 		if harness.Race() && (strings.HasSuffix(t.Name(), "grpc") || strings.HasSuffix(t.Name(), "client-go")) {
@@ -116,14 +117,8 @@ func (s *shop) sendOrder() {
 	s.orders = append(s.orders, order)
 }
 
-func (s *shop) startBilling(overGRPC bool) {
-	var client driver.Driver
-	var err error
-	if overGRPC {
-		client, err = clientgrpc.New(driver.Options{Addresses: []string{s.endpoint}})
-	} else {
-		client, err = clientgo.New(driver.Options{Addresses: []string{s.nameServer}})
-	}
+func (s *shop) startBilling() {
+	client, err := clientgo.New(driver.Options{Addresses: []string{s.nameServer}})
 	s.must(err)
 	member, err := client.NewConsumer(s.Context(), driver.ConsumerConfig{
 		Group: s.group, Instance: s.group, Topic: s.topic,
@@ -147,10 +142,7 @@ func (s *shop) quickRun(args string, more ...string) *command {
 }
 
 // neighborRun is a run that joins the shop's group.
-type neighborRun struct {
-	args, consumer  string
-	grpcApplication bool
-}
+type neighborRun struct{ args, consumer string }
 
 // checkApplication checks that the run stops, and that the application gets all its orders. state says whether the
 // application is up before the run, down until after it, or joins late.
@@ -158,43 +150,37 @@ func (s *shop) checkApplication(state string, n neighborRun) {
 	run := s.quickRun(n.args, "--yes", "--duration", "3m", "--set", fmt.Sprintf("consumers={%s: {%s}}", s.group, n.consumer))
 	code, reason := 1, "allowSharedGroups="+s.group
 	if state == "up" {
-		s.startBilling(n.grpcApplication)
+		s.startBilling()
 	}
-	if run.start(s.T); state == "up" && !n.grpcApplication { // the run sees the other member
+	run.start(s.T)
+	if state == "up" { // the run sees the other member
 		code = 2
 	} else {
 		run.awaitLoad(s.T)
 	}
 	if state == "late" {
-		s.startBilling(n.grpcApplication)
+		s.startBilling()
 		reason = "the run was stopped because" // of an order or of the new member, whichever it sees first
 	}
 	var ended atomic.Bool
 	go func() { run.wait(s.T, code); ended.Store(true) }()
 	s.await("the end of the run", func() bool { s.sendOrder(); return ended.Load() })
 	if run.wantStderrLine(s.T, reason); state == "down" {
-		s.startBilling(n.grpcApplication)
+		s.startBilling()
 	}
 	for _, order := range s.orders {
 		s.await(order, func() bool { _, billed := s.billed.Load(order); return billed })
 	}
 }
 
-// checkAttempts checks that push consumers over gRPC use up only one delivery attempt of an order.
-func (s *shop) checkAttempts(args string) {
-	run := s.quickRun(args, "--yes", "--duration", "3m", "--set", fmt.Sprintf("consumers={%s: {members: 2}}", s.group))
-	run.start(s.T)
-	run.awaitLoad(s.T)
+// checkPopIsRefused checks that a run which would pop in the shop's group does not start, and leaves the group as it was.
+func (s *shop) checkPopIsRefused(args string) {
 	s.sendOrder()
-	run.wait(s.T, 1)
-	s.startBilling(true)
-	s.await("the order", func() bool {
-		attempts, billed := s.billed.Load(s.orders[0])
-		if billed && attempts != 1 {
-			s.Errorf("the run has used %d attempts", attempts)
-		}
-		return billed
-	})
+
+	run := s.quickRun(args, "--yes", "--set", fmt.Sprintf("consumers={%s: {mode: pop}}", s.group))
+	run.run(s.T, 2)
+	run.wantStderrLine(s.T, "a POP or gRPC consumer", "allowSharedGroups="+s.group)
+	s.wantBacklog(1)
 }
 
 func (s *shop) wantBacklog(want int64) {

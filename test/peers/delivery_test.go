@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"rmqbench/test/internal/harness"
-	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
 
@@ -28,7 +27,6 @@ var deliveryCases = []testCase{
 	{name: "a declined message stays, push", run: testDeclined(driver.Push)},
 	{name: "a declined message stays, pull", run: testDeclined(driver.Pull)},
 	{name: "a declined message stays, orderly", run: testDeclined(driver.Orderly)},
-	{name: "a declined message stays, pop", needs: workloads.PopMode, run: testDeclined(driver.Pop)},
 	{name: "wrong password", run: testWrongPassword},
 }
 
@@ -174,6 +172,10 @@ func firstDeliveries(all []driver.Received) (bodies []string) {
 // testDeclined checks that the next member gets a declined message, and that the driver has not treated it as a failure.
 func testDeclined(mode driver.Mode) func(*fixture) {
 	return func(f *fixture) {
+		if f.pops() {
+			f.Skip("a member that pops cannot decline a message")
+		}
+
 		f.createTopic(1, driver.TypeNormal)
 		c := f.createGroup(driver.ConsumerConfig{Mode: mode, MaxReconsume: 3})
 		declining, declined := c, make(chan struct{}, 100)
@@ -188,13 +190,13 @@ func testDeclined(mode driver.Mode) func(*fixture) {
 		f.newProducer(driver.ProducerConfig{}).sendAll("before", "foreign", "after")
 		await(f.T, "the message", declined)
 		first.leave()
-		next, pops := f.join(c), f.pops() || mode == driver.Pop
+		next := f.join(c)
 		harness.Eventually(f.T, func() error {
 			for _, r := range next.all() {
 				if string(r.Body) != "foreign" {
 					continue
 				}
-				if !pops && (r.Retry || len(declined) > 0) {
+				if r.Retry || len(declined) > 0 {
 					f.Fatalf("the message was retried: %+v", r)
 				}
 				return nil

@@ -330,8 +330,6 @@ type ConsumerConfig struct {
 	// Handle is called for every message, from up to Threads goroutines. It returns when the message has been
 	// processed. After an error the message is delivered again; see also ErrDeclined.
 	Handle func(*Received) error
-	// MayDecline says that Handle may return ErrDeclined. No poll of a Popper then lasts longer than PollTime.
-	MayDecline bool
 	// Reply, when not nil, returns the body of the reply to a request. It is called after Handle. If it
 	// returns nil, no reply is sent.
 	Reply func(*Received) []byte
@@ -342,8 +340,8 @@ func (c *ConsumerConfig) Topics() []string { return workloads.TopicNames(c.Topic
 
 // ErrDeclined is what ConsumerConfig.Handle returns for a message that the member must leave to others. The driver then
 // does nothing with the message: it does not acknowledge, retry or dead-letter it, and commits no offset beyond it. The
-// group gets the message again when the member has been closed or, with POP, when the invisible time is over. The
-// member may stop consuming, so the caller should close it.
+// group gets the message again when the member has been closed. The member may stop consuming, so the caller should
+// close it. A member that pops cannot decline a message, because the broker has already moved the group past it.
 var ErrDeclined = i18n.Errorf("the message belongs to another application")
 
 // Consumer is a running group member.

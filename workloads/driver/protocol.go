@@ -77,7 +77,6 @@ type Popper interface{ AlwaysPops() }
 const DefaultInvisible = time.Minute
 
 // PollTime is how long the receive of a Popper waits for messages. It is the minimum that proxies accept by default.
-// A receive may still take messages at the broker for that long after its member has left.
 const PollTime = 5 * time.Second
 
 // Explanation describes a kind of rejection, in one line per field.

@@ -3,7 +3,6 @@ package load
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -25,8 +24,7 @@ const (
 
 // groupSharing is what a client-only run knows about the other users of a group.
 type groupSharing struct {
-	consumable bool         // the run created the group, or the user allows the run to consume foreign messages in it
-	popStart   topicOffsets // offsets of a guarded POP group before the run; otherwise nil
+	consumable bool // the run created the group, or the user allows the run to consume foreign messages in it
 
 	backlog int64       // messages that the first members will get before the run's messages
 	others  []string    // the other members, as of the last listing
@@ -158,45 +156,42 @@ func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends to
 		return 0, nil, nil
 	}
 	ends = topicOffsets{}
-	if g.isGuarded() && g.layout.Pops(g.spec) {
-		g.sharing.popStart = topicOffsets{}
-	}
 	for _, topic := range g.subscribedTopics() {
 		positions, err := g.admin.Positions(ctx, g.name(), topic)
 		if err != nil && !errors.Is(err, driver.ErrNoTopic) {
 			return 0, nil, err
 		}
-		lag, start, end, isNew := int64(0), map[driver.Queue]int64{}, map[driver.Queue]int64{}, true
+
+		var lag int64
+		end, isNew := map[driver.Queue]int64{}, true
 		for q, p := range positions {
 			if g.spec.Broadcast { // the members of a broadcast group keep their own offsets
 				p.Committed = -1
 			}
-			lag, start[q], end[q], isNew = lag+p.Lag(), p.Max-p.Lag(), p.Max, isNew && p.Committed < 0
+			lag += p.Lag()
+			end[q] = p.Max
+			isNew = isNew && p.Committed < 0
 		}
+
 		if isNew && g.config().FromLast && topic != g.admin.RetryTopic(g.name()) {
 			ends[topic] = end
 			continue
 		}
 		backlog += lag
-		if g.sharing.popStart != nil {
-			g.sharing.popStart[topic] = start
-		}
 	}
 	return backlog, ends, nil
 }
 
 // settleGroup reads the messages that a group has left uncommitted, and reports whether none of them belongs to the
 // run. The lag cannot show this, because other producers keep sending. settleGroup then commits past the run's own
-// messages, up to the first foreign message of each queue, so that the next run finds no backlog. If from is not nil,
-// reading starts at from instead of at the committed offsets, and the commit may move the group back.
-func (co *coordinator) settleGroup(g *consumerGroup, from topicOffsets) (consumedAll bool, err error) {
+// messages, up to the first foreign message of each queue, so that the next run finds no backlog.
+func (co *coordinator) settleGroup(g *consumerGroup) (consumedAll bool, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), co.layout.ScaleTimeout(cleanupTimeout))
 	defer cancel()
 	consumedAll = true
 	for _, topic := range g.subscribedTopics() {
 		offsets, blocked := map[driver.Queue]int64{}, map[driver.Queue]bool{}
-		maps.Copy(offsets, from[topic])
-		err := co.admin.groups.Uncommitted(ctx, g.name(), topic, from[topic], func(r *driver.Received) {
+		err := co.admin.groups.Uncommitted(ctx, g.name(), topic, nil, func(r *driver.Received) {
 			q := driver.Queue{Broker: r.Broker, ID: r.Queue}
 			own, foreign := co.layout.Classify(r, co.earlierRuns)
 			consumedAll = consumedAll && !own

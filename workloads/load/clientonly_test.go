@@ -49,7 +49,7 @@ func TestTinyMessageIsOwn(t *testing.T) {
 	payload.NewGenerator(co.plan, 0).Fill(&m, 0, 1)
 	payload.StampMessage(&m, co.layout.Run, nil)
 	groups.uncommitted = &driver.Received{Body: m.Body, Identity: m.Properties[0].Value}
-	if consumedAll, err := co.settleGroup(co.groups[0], nil); consumedAll || err != nil {
+	if consumedAll, err := co.settleGroup(co.groups[0]); consumedAll || err != nil {
 		t.Errorf("consumed all: %v, %v", consumedAll, err)
 	}
 }

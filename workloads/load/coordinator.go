@@ -3,7 +3,6 @@ package load
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -114,7 +113,7 @@ func (co *coordinator) run(ctx context.Context) (r *results.Run, err error) {
 			co.collector.awaitJournals() // the last errors of the clients may explain the failure
 		}
 		co.collector.close()
-		return nil, errors.Join(err, co.restorePopped())
+		return nil, err
 	}
 	var acting sync.WaitGroup
 	acting.Go(func() { co.runActions(ctx) })
@@ -133,12 +132,7 @@ func (co *coordinator) run(ctx context.Context) (r *results.Run, err error) {
 	co.collector.awaitFinalReports()
 	close(co.clientsClosed)
 	acting.Wait()
-	if r = co.conclude(ctx); co.end.isAborted() || r.Ledger.Foreign > 0 {
-		if err := co.restorePopped(); err != nil {
-			r.Verdict.AddReasons(i18n.MessageOf(err))
-		}
-	}
-	return r, nil
+	return co.conclude(ctx), nil
 }
 
 // startLoad sets when the load begins, here and in all generators.

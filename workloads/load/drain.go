@@ -243,7 +243,7 @@ func (co *coordinator) fetchFinalLag() (consumedAll []bool) {
 			all = false
 			co.collector.ledger.MarkShared(g)
 		case co.seesGroups() && !co.plan.ConsumesOnly():
-			settled, err := co.settleGroup(group, nil)
+			settled, err := co.settleGroup(group)
 			if err != nil {
 				co.log.Warn("reading what a group has not committed", "group", c.Name, "error", err)
 			}

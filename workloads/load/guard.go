@@ -1,9 +1,6 @@
 package load
 
 import (
-	"strconv"
-	"time"
-
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/load/internal/observation"
@@ -19,8 +16,8 @@ import (
 //   - Brokers move a group past the messages that the group's filter excludes, so the members subscribe without a filter.
 //   - The group's offsets are never reset, not even for `from: last`.
 //
-// POP moves the offset before the handler sees the message; see restorePopped. The checks before the load, in
-// clientonly.go, only serve to fail early.
+// POP cannot keep this invariant, because it moves the offset before the handler sees the message, so checkGuardable refuses
+// it. The checks in clientonly.go only serve to fail early.
 
 // ErrGroupInUse is wrapped by the error of a run that does not start because it would take messages from others.
 var ErrGroupInUse = i18n.Errorf("rmqbench would take messages that are meant for others")
@@ -28,8 +25,14 @@ var ErrGroupInUse = i18n.Errorf("rmqbench would take messages that are meant for
 // isGuarded reports whether the run must not consume foreign messages in this group.
 func (g *consumerGroup) isGuarded() bool { return !g.sharing.consumable && !g.spec.Broadcast }
 
-// checkGuardable refuses a guarded group with an SQL filter, which only a broker can apply.
+// checkGuardable refuses a group in which the run could not leave foreign messages alone. It must precede every request that
+// the run sends as a member, including the preflight.
 func (g *consumerGroup) checkGuardable() error {
+	if !g.sharing.consumable && g.layout.Pops(g.spec) {
+		return g.refuse(i18n.Sprintf("the run did not create consumer group %s, and a POP or gRPC consumer takes a message "+
+			"before it can see who sent it", g.name()))
+	}
+
 	if g.isGuarded() && g.spec.SQL != "" {
 		return g.refuse(i18n.Sprintf("consumer group %s has an SQL filter, and would skip the messages that do not match it", g.name()))
 	}
@@ -49,34 +52,8 @@ func (g *consumerGroup) advice() i18n.Message {
 // describeDeclined says why a foreign message stops the run, and what to do.
 func (co *coordinator) describeDeclined(d *observation.Declined) i18n.Message {
 	g := co.groups[d.Group]
-	why := i18n.Coded("group.foreign", "the run was stopped because consumer group %s received a message that the run did not "+
+	return i18n.Coded("group.foreign", "the run was stopped because consumer group %s received a message that the run did not "+
 		"send, which it has not acknowledged; %s", g.name(), g.advice())
-	if !g.layout.Pops(g.spec) {
-		return why
-	}
-	since := i18n.Plain(strconv.FormatInt(co.setupBegan.UnixMilli(), 10))
-	if d.Old { // the age of the backlog in the other queues is not known
-		since = i18n.Coded("group.backlogTime", "a time before the application last stopped")
-	}
-	return why.And(i18n.Coded("group.popped", "gRPC and POP consumers get what the run has fetched again after about %s; if the "+
-		"application pulls instead, and has missed messages, run `mqadmin resetOffsetByTime -g %s -t %s -s TIME` with %s as TIME",
-		g.layout.InvisibleTime(g.spec), g.name(), d.Topic, since))
-}
-
-// restorePopped moves each guarded POP group back to its first foreign message, in case the run has popped foreign
-// messages. A broker commits past a message when the message is popped, and redelivers it through a retry topic that only
-// POP consumers read. An application that pulls would never get that message.
-func (co *coordinator) restorePopped() error {
-	return co.eachGroup(func(g *consumerGroup) error {
-		if g.sharing.popStart == nil || g.started == 0 {
-			return nil
-		}
-		time.Sleep(co.layout.PollLinger())
-		if _, err := co.settleGroup(g, g.sharing.popStart); err != nil {
-			return i18n.Errorf("moving consumer group %s back to the messages of others: %w", g.name(), err)
-		}
-		return nil
-	})
 }
 
 // guardNotes says where the guard has changed what the plan asks for.

@@ -59,9 +59,9 @@ type Config struct {
 	// EarlierRuns has the RunID of each run whose unconsumed messages this run may consume in any group.
 	EarlierRuns []string
 	// Confirm is called before any client starts, if the run will send to topics that it has not created. topics are the
-	// names of these topics on the target. blind is true if the run cannot check its groups for members and backlogs. An
-	// error from Confirm ends the run. Confirm may be nil if the target has no other users.
-	Confirm func(ctx context.Context, topics []string, blind bool) error
+	// names of these topics on the target. An error from Confirm ends the run. Confirm may be nil if the target has no
+	// other users.
+	Confirm func(ctx context.Context, topics []string) error
 	// Preflight checks the producers and consumers before they start. It may be nil.
 	Preflight driver.Preflight
 

@@ -245,7 +245,7 @@ func (co *coordinator) confirmSending(ctx context.Context) error {
 	if len(existing) == 0 || co.cfg.Confirm == nil {
 		return nil
 	}
-	if err := co.cfg.Confirm(ctx, slices.Sorted(maps.Keys(existing)), !co.seesGroups()); err != nil {
+	if err := co.cfg.Confirm(ctx, slices.Sorted(maps.Keys(existing))); err != nil {
 		return err
 	}
 	return co.checkMembers(ctx) // check again, because the user may have taken a long time

@@ -26,9 +26,8 @@ func (o *Options) confirm(ctx context.Context, consequences i18n.Message) error 
 	return err
 }
 
-// confirmSending implements load.Config.Confirm. It tells the user who else will get the messages of the run. blind is true
-// if the run cannot see the members and backlogs of its own groups.
-func (r *run) confirmSending(ctx context.Context, topics []string, blind bool) error {
+// confirmSending implements load.Config.Confirm. It tells the user who else will get the messages of the run.
+func (r *run) confirmSending(ctx context.Context, topics []string) error {
 	if r.Profile.Kind != profiles.External {
 		return nil
 	}
@@ -37,12 +36,6 @@ func (r *run) confirmSending(ctx context.Context, topics []string, blind bool) e
 		receivers = i18n.Sprintf("rmqbench cannot see which other consumer groups will get them (%v).", err)
 	} else if len(groups) > 0 {
 		receivers = i18n.Sprintf("These other consumer groups will get them: %s.", strings.Join(groups, ", "))
-	}
-	for _, c := range r.Plan.Consumers {
-		if blind && !r.Profile.AllowsSharing(c.Name) {
-			receivers = i18n.Sprintf("%s\nMake sure that no application uses the group %s: a gRPC endpoint does not show that, "+
-				"and the run's first poll already moves the group's offsets.", receivers, c.Name)
-		}
 	}
 
 	r.observer.calls.Flush() // the question must come after the notes so far

@@ -42,7 +42,6 @@ type consumer struct {
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
 	c := &consumer{session: d.newSession(), cfg: cfg, ready: make(chan struct{})}
 	c.markReady, c.onReceive = sync.OnceFunc(func() { close(c.ready) }), c.watchReceive
-	c.shortPolls = cfg.MayDecline
 	filter := client.NewFilterExpression(cmp.Or(cfg.Tags, "*"))
 	if cfg.SQL != "" {
 		filter = client.NewFilterExpressionWithType(cfg.SQL, client.SQL92)
@@ -134,8 +133,7 @@ func (c *consumer) watchReceive() (ended func(failed bool)) {
 	return func(bool) {}
 }
 
-// handle reports whether the client is done with a message, and should acknowledge it. A message that is declined keeps
-// its sealed receipt handle, so that acknowledgement is never sent.
+// handle reports whether the client is done with a message, and should acknowledge it.
 func (c *consumer) handle(m *client.MessageView) bool {
 	c.handling.RLock()
 	defer c.handling.RUnlock()
@@ -156,14 +154,8 @@ func (c *consumer) handle(m *client.MessageView) bool {
 		r.Stored = *stored
 	}
 	r.Key = strings.Join(m.GetKeys(), " ")
-	receipt := strings.TrimPrefix(m.ReceiptHandle, sealPrefix)
-	r.Broker, r.Queue, r.Retry = grpcapi.ParseHandle(receipt) // the client does not pass them on
-	err := c.cfg.Handle(&r)
-	if errors.Is(err, driver.ErrDeclined) {
-		return true
-	}
-	m.ReceiptHandle = receipt
-	return err == nil
+	r.Broker, r.Queue, r.Retry = grpcapi.ParseHandle(m.ReceiptHandle) // the client does not pass them on
+	return c.cfg.Handle(&r) == nil
 }
 
 func (c *consumer) Ready() <-chan struct{} { return c.ready }

@@ -83,10 +83,6 @@ func (c *connection) session(ctx context.Context, conn *grpc.ClientConn) *sessio
 func (c *connection) unary(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
-	if isSealed(request) {
-		*field[*v2.Status](reply, "Status") = &v2.Status{Code: v2.Code_OK}
-		return nil
-	}
 	call := func() error { return invoke(ctx, method, request, reply, conn, opts...) }
 	if s := c.session(ctx, conn); s != nil {
 		return s.observeCall(ctx, method, reply.(response), call)

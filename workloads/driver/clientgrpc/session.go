@@ -5,14 +5,12 @@ import (
 	"errors"
 	"io"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
@@ -40,8 +38,6 @@ type session struct {
 	rejected atomic.Pointer[error]       // the last rejection of the client's settings
 	// onReceive is called when a receive begins, and the function that it returns when that has ended. nil for a producer.
 	onReceive func() (ended func(failed bool))
-	// shortPolls limits receives to driver.PollTime. Proxies tell push consumers to wait for 20 s.
-	shortPolls bool
 }
 
 func (d *Driver) newSession() *session {
@@ -169,13 +165,6 @@ type observedStream struct {
 	ended  func(failed bool)
 }
 
-func (o *observedStream) SendMsg(m any) error {
-	if receive, ok := m.(*v2.ReceiveMessageRequest); ok && o.s.shortPolls {
-		receive.LongPollingTimeout = durationpb.New(driver.PollTime)
-	}
-	return o.ClientStream.SendMsg(m)
-}
-
 func (o *observedStream) RecvMsg(m any) error {
 	err := o.ClientStream.RecvMsg(m)
 	r := m.(response)
@@ -183,9 +172,6 @@ func (o *observedStream) RecvMsg(m any) error {
 	case *v2.ReceiveMessageResponse:
 		o.s.restoreName(m.GetMessage().GetTopic())
 		keepDroppedFields(m.GetMessage())
-		if system := m.GetMessage().GetSystemProperties(); system != nil {
-			system.ReceiptHandle = new(sealPrefix + system.GetReceiptHandle())
-		}
 	case *v2.TelemetryCommand:
 		o.s.restoreName(m.GetRecoverOrphanedTransactionCommand().GetMessage().GetTopic())
 		if m.GetSettings() != nil {
@@ -199,20 +185,6 @@ func (o *observedStream) RecvMsg(m any) error {
 		o.ended(o.failed)
 	}
 	return err
-}
-
-// sealPrefix marks the receipt handle of a message until the handler has accepted or failed it. Requests with such a
-// handle are not sent. The client's push consumer has no other way to leave a message alone: it acknowledges, delays or
-// dead-letters each one, even those that it does not show to the handler.
-const sealPrefix = "sealed:"
-
-// isSealed reports whether a request has a receipt handle with sealPrefix. The client names one message in each.
-func isSealed(request any) bool {
-	if ack, ok := request.(*v2.AckMessageRequest); ok && len(ack.Entries) > 0 {
-		request = ack.Entries[0]
-	}
-	r, ok := request.(interface{ GetReceiptHandle() string })
-	return ok && strings.HasPrefix(r.GetReceiptHandle(), sealPrefix)
 }
 
 // priorityProperty is the user property in which keepDroppedFields passes the priority through the client.

@@ -231,8 +231,6 @@ func (j *job) process(r *driver.Received, m *v2.Message) bool {
 		case err == nil:
 			j.p.acks <- &v2.AckMessageEntry{MessageId: system.GetMessageId(), ReceiptHandle: system.GetReceiptHandle()}
 			return true
-		case errors.Is(err, driver.ErrDeclined):
-			return true
 		case r.Attempt+1 >= int(cmp.Or(policy.GetMaxAttempts(), math.MaxInt32)):
 			ctx, cancel := c.Context(c.ctx)
 			c.failed(driver.OpSendBack, grpcapi.Err(s.ForwardMessageToDeadLetterQueue(ctx, &v2.ForwardMessageToDeadLetterQueueRequest{

@@ -203,9 +203,6 @@ func (b *popBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr st
 // end acknowledges a message, or delays the redelivery of a failed one. The broker does not limit the attempts,
 // so after the last one end sends the message to the dead-letter queue.
 func (b *popBatch) end(i int, failed error) {
-	if errors.Is(failed, driver.ErrDeclined) {
-		return
-	}
 	p, m, info := b.p, &b.msgs[i], &b.info[i]
 	cfg := &p.c.cfg
 	if failed != nil && m.ReconsumeTimes < int32(cfg.MaxReconsume) {

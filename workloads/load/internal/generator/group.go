@@ -70,7 +70,7 @@ func (g *group) join(ctx context.Context, d driver.Driver, request Member) (err 
 	cfg.Instance, cfg.Handle, cfg.Together = m.name, m.handle, request.Together
 	cfg.Stagger = random.Stagger(g.index*g.spec.Members + request.Number)
 	if g.Guarded {
-		cfg.Handle, cfg.MayDecline = m.handleGuarded, true
+		cfg.Handle = m.handleGuarded
 	}
 	if g.spec.Reply.Kind != "" {
 		cfg.Reply = m.reply
@@ -171,11 +171,7 @@ func (g *group) leave(number int) error {
 		return nil
 	}
 	defer m.deliveries.close()
-	timeout := g.layout.ScaleTimeout(CloseTimeout)
-	if g.Guarded {
-		timeout += g.layout.PollLinger()
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), g.layout.ScaleTimeout(CloseTimeout))
 	defer cancel()
 	hurry := time.AfterFunc(processingGrace, m.cancelProcessing)
 	defer hurry.Stop()

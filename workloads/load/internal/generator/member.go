@@ -2,7 +2,6 @@ package generator
 
 import (
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -26,7 +25,6 @@ type member struct {
 	consumer    driver.Consumer
 	leaving     chan struct{} // closed when processing must end at once
 	leavingOnce sync.Once
-	lingerOnce  sync.Once // see handleGuarded
 	deliveries  *deliveryLog
 	replies     *random.Sampler
 	replyMu     sync.Mutex
@@ -107,12 +105,8 @@ func (m *member) handleGuarded(r *driver.Received) error {
 	switch own, foreign := m.layout.Classify(r, m.earlierRuns); {
 	case foreign:
 		m.recordDelivery(r, m.clock.Timestamp())
-		old := !m.clock.HasStart() || r.Stored.Before(m.setupBegan)
-		m.observer.declined.CompareAndSwap(nil, &observation.Declined{Group: m.index, Topic: strings.Clone(r.Topic), Old: old})
+		m.observer.declined.CompareAndSwap(nil, &observation.Declined{Group: m.index})
 		<-m.leaving // a blocked handler keeps the client from fetching more
-		// A proxy releases a member's messages when the member leaves. A poll that is still open would take these
-		// messages again, which costs a delivery attempt each time.
-		m.lingerOnce.Do(func() { time.Sleep(m.layout.PollLinger()) })
 		return driver.ErrDeclined
 	case own && m.tags != nil && !slices.Contains(m.tags, r.Tag):
 		return nil

@@ -60,15 +60,6 @@ func (l *Layout) Pops(c *workloads.Consumer) bool {
 	return c.Mode == workloads.Pop || l.InvisibleTime(c) > 0
 }
 
-// PollLinger returns how long the polls of a guarded member may still take messages after the member has begun to
-// leave.
-func (l *Layout) PollLinger() time.Duration {
-	if l.AlwaysPops {
-		return driver.PollTime + time.Second
-	}
-	return 0
-}
-
 // Classify reports whether this run sent a message (own), and whether neither this run nor any of earlierRuns sent it
 // (foreign).
 func (l *Layout) Classify(r *driver.Received, earlierRuns []uint64) (own, foreign bool) {

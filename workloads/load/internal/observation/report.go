@@ -49,8 +49,6 @@ type Report struct {
 // Declined is a foreign message that a member has not consumed, so that other consumers can get it.
 type Declined struct {
 	Group int // index in the plan
-	Topic string
-	Old   bool // the message may have been stored before the run
 }
 
 // Final has a generator's totals.
