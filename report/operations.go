@@ -165,7 +165,7 @@ func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 		t.AddIf(c.Millis < 0, phaseName(l, p), doc.Count(c.Backlog), after, doc.Count(c.Received), ratePerSecond(c.Rate), sent)
 	}
 	return doc.Section{ID: "catch-up", Title: l.Sprintf("Catching up"), Brief: true, Charts: []string{"backlog"}, Lead: []string{
-		l.Sprintf("The backlog counts the messages that were acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers needed for it. The drain rate counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain rate minus the send rate.")}}.With(t)
+		l.Sprintf("The backlog counts the messages that were acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers needed for it. The drain rate is that of the slowest group. It counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain rate minus the send rate.")}}.With(t)
 }
 
 // knowsPlanned reports whether o.Planned is known. It is not for a group whose filter only the broker can evaluate.

@@ -255,7 +255,9 @@ type Phase struct {
 	Brokers []Operation `json:"brokers,omitempty"`
 	// Backlog counts the deliveries that were acknowledged, due and not received when the phase began.
 	Backlog int64    `json:"backlog,omitempty"`
-	CatchUp *CatchUp `json:"catchUp,omitempty"` // when consumers began the phase with a backlog
+	CatchUp *CatchUp `json:"catchUp,omitempty"` // when a consumer group began the phase behind
+	// TransitMillis is how long the consumers needed for Backlog if it was only in transit, so that there is no CatchUp.
+	TransitMillis int64 `json:"transitMillis,omitempty"`
 }
 
 // Operations yields each operation of the run with its phase.
@@ -274,7 +276,7 @@ type CatchUp struct {
 	Backlog  int64 `json:"backlog"`  // acknowledged, due and not received, at the start of the phase
 	Millis   int64 `json:"millis"`   // until consumers had caught up; -1: not within the phase
 	Received int64 `json:"received"` // first deliveries meanwhile, to the groups that were behind
-	// Rate is Received per second of the time in which the groups with a backlog had members and were not paused.
+	// Rate is that of the slowest of these groups, per second of the time in which it had members and was not paused.
 	Rate float64 `json:"rate"`
 }
 

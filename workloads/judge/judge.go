@@ -92,8 +92,8 @@ func (c *Case) value(t workloads.Threshold) (v float64, text i18n.Message, ok bo
 	return v, FormatValue(t, v), ok
 }
 
-// backlogValue returns catchUp in microseconds (+Inf if the phase was too short) or drainRate. A phase that began
-// without a backlog caught up at once and meets any rate, unless the run had no delivery at all.
+// backlogValue returns catchUp in microseconds (+Inf if the phase was too short) or drainRate. Consumers that kept up
+// had nothing to drain, so they meet any rate, unless the run had no delivery at all.
 func (c *Case) backlogValue(t workloads.Threshold) (v float64, ok bool) {
 	i := slices.IndexFunc(c.Run.Phases, func(p results.Phase) bool { return p.Name == t.Phase })
 	if i < 0 || c.Run.Phases[i].CatchUp == nil && c.Run.Ledger.Received == 0 {
@@ -105,7 +105,7 @@ func (c *Case) backlogValue(t workloads.Threshold) (v float64, ok bool) {
 			return v, true
 		}
 	case t.Def().Better == results.Lower:
-		return 0, true
+		return float64(p.TransitMillis) * 1000, true
 	}
 	return math.Inf(1), true
 }

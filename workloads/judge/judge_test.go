@@ -65,7 +65,7 @@ func TestFewFailed(t *testing.T) {
 	}
 }
 
-// TestBacklog: a phase without a backlog meets any limit, and one in which it was never worked
+// TestBacklog: consumers that kept up meet any rate, and a phase in which the backlog was never worked
 // off has no time for it.
 func TestBacklog(t *testing.T) {
 	t.Parallel()
@@ -75,12 +75,12 @@ func TestBacklog(t *testing.T) {
 		after      *results.CatchUp
 		time, rate string
 	}{
-		{"drain", nil, "0 µs", "no backlog"},
+		{"drain", nil, "4 ms", "no backlog"},
 		{"drain", slow, "9 ms", "70.0/s"},
 		{"drain", never, "not within the phase", "50.0/s"},
 		{"not begun", slow, "no samples", "no samples"},
 	} {
-		c := Case{Plan: &workloads.Plan{}, Run: &results.Run{Ledger: results.Ledger{Received: 1}, Phases: []results.Phase{{Name: "drain", CatchUp: tt.after}}}}
+		c := Case{Plan: &workloads.Plan{}, Run: &results.Run{Ledger: results.Ledger{Received: 1}, Phases: []results.Phase{{Name: "drain", CatchUp: tt.after, TransitMillis: 4}}}}
 		took := c.Threshold(workloads.Threshold{Phase: tt.phase, Metric: "catchUp", Unit: "us"})
 		rate := c.Threshold(workloads.Threshold{Phase: tt.phase, Metric: "drainRate", Unit: "/s"})
 		if took.Actual != tt.time || rate.Actual != tt.rate {

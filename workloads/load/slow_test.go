@@ -157,7 +157,7 @@ func TestWindowsFindTheStall(t *testing.T) {
 }
 
 // A consumer that takes 2,000 messages a second is unavailable for the first 2 s of a phase. That time is part of the
-// catch-up, but not of its rate. The catch-up ends at the first round with at most 100 messages left.
+// catch-up, but not of its rate.
 func TestDrainRateCountsOnlyConsuming(t *testing.T) {
 	t.Parallel()
 	const absent, returns = "members: {c: 0}", "members: {c: 0}, events: [{at: 2s, members: {c: 1}}]"
@@ -166,11 +166,11 @@ func TestDrainRateCountsOnlyConsuming(t *testing.T) {
 		consuming         float64 // milliseconds
 		rate              float64
 	}{
-		"no members":            {"", absent, returns, 950, 2000},
-		"paused":                {"", "events: [{at: 0s, pause: {group: c, for: 4s}}]", "", 950, 2000},
-		"another group is idle": {"d: ", absent, returns, 950, 2000},
-		// Another 150 messages arrive until then, and the rate leaves out the deliveries to the other group.
-		"another group keeps up": {"d: ", absent, returns + ", arrivals: 50/s", 1025, 2000},
+		"no members":            {"", absent, returns, 1000, 2000},
+		"paused":                {"", "events: [{at: 0s, pause: {group: c, for: 4s}}]", "", 1000, 2000},
+		"another group is idle": {"d: ", absent, returns, 1000, 2000},
+		// Another 100 messages are a second old by then, and the rate leaves out the deliveries to the other group.
+		"another group keeps up": {"d: ", absent, returns + ", arrivals: 50/s", 1050, 2000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runLocalAndRemote(t, fmt.Sprintf(`
@@ -185,6 +185,22 @@ phases:
 			})
 		})
 	}
+}
+
+// A backlog of few messages is measured like any other.
+func TestSmallBacklog(t *testing.T) {
+	t.Parallel()
+	runLocalAndRemote(t, `
+consumers: {c: {threads: 1, processing: 200ms}}
+phases:
+  away: {duration: 3s, arrivals: {rate: 30/s, process: constant}, members: {c: 0}}
+  back: {duration: 25s, members: {c: 1}}
+thresholds: [back.catchUp <= 1s, back.drainRate >= 1000/s]`, func(*target, *Config) {}, func(t *testing.T, r *results.Run) {
+		got := r.Phases[1].CatchUp
+		if got == nil || got.Millis != 17_800 || math.Abs(got.Rate-5) > 0.1 || r.Thresholds[0].Passed || r.Thresholds[1].Passed {
+			t.Errorf("%+v, %+v", got, r.Thresholds)
+		}
+	})
 }
 
 // A phase says so if it has to wait for the messages of the warm-up.

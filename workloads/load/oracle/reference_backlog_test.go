@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"math"
 	"slices"
 	"time"
 )
@@ -17,113 +18,194 @@ func newGauge(all []span) (g gauge) {
 	return g
 }
 
-func (g gauge) at(t time.Duration) int {
-	started, _ := slices.BinarySearch(g.starts, t+1)
-	ended, _ := slices.BinarySearch(g.ends, t+1)
-	return started - ended
+// countUntil returns how many of the sorted times are not after t.
+func countUntil(times []time.Duration, t time.Duration) int {
+	n, _ := slices.BinarySearch(times, t+1)
+	return n
+}
+
+func (g gauge) at(t time.Duration) int { return g.min(t, t) }
+
+// min and max bound the gauge from one time to another.
+func (g gauge) min(from, to time.Duration) int {
+	return max(0, countUntil(g.starts, from)-countUntil(g.ends, to))
+}
+
+func (g gauge) max(from, to time.Duration) int {
+	return countUntil(g.starts, to) - countUntil(g.ends, from)
 }
 
 // bounds has the lowest and the highest value that the resolution of a measurement allows.
 type bounds struct{ low, high gauge }
 
-// backlog counts the deliveries that are acknowledged, due, and neither received nor skipped, for a group or all.
-func (r *reference) backlog(group string) bounds {
-	waits := func(shift time.Duration) (all []span) {
-		for _, s := range where(r.operation("receive", group, ""), func(s *sample) bool { return s.isPlanned && r.isAcked(s.message) }) {
+// backlog counts the deliveries that are acknowledged, due, and neither received nor skipped, for a group. What happens at
+// the very time of a sample may be in that sample or in the next.
+func (r *reference) backlog(c *consumerGroup) bounds {
+	waits := func(shift, widen time.Duration) (all []span) {
+		for _, s := range where(r.operation("receive", c.name, ""), func(s *sample) bool { return s.isPlanned && r.isAcked(s.message) }) {
 			from := max(s.done, s.due+shift)
 			if s.undecided {
 				from += checkDelay + shift
 			}
 			for _, skip := range r.skips[claim{s.owner, s.message}] {
 				if s.isLocated() || shift > 0 {
-					all, from = append(all, span{from, min(skip.from, s.end)}), max(from, skip.to)
+					all, from = append(all, span{from - widen, min(skip.from, s.end) + widen}), max(from, skip.to)
 				}
 			}
-			all = append(all, span{from, s.end})
+			all = append(all, span{from - widen, s.end + widen})
 		}
 		return all
 	}
-	return bounds{newGauge(waits(backlogInterval)), newGauge(waits(0))}
+	return bounds{newGauge(waits(backlogInterval, -1)), newGauge(waits(0, 1))}
 }
 
-// lastSecond counts the messages that were acknowledged in the last second.
-func (r *reference) lastSecond() bounds {
-	within := func(d time.Duration) (all []span) {
-		for _, m := range where(r.sent, r.isAcked) {
-			all = append(all, span{m.done, m.done + d})
+// progress is what samples may show of a group.
+type progress struct {
+	bounds
+	firsts []time.Duration // of the first deliveries, sorted
+}
+
+// mayHavePassed reports whether a sample within at may show that the group has no backlog, or has received as many messages as
+// were due in a sample within earlier. mustHavePassed reports whether every such sample shows it.
+func (p progress) mayHavePassed(at, earlier span) bool {
+	due := p.low.min(earlier.from, earlier.to) + countUntil(p.firsts, earlier.from-1)
+	return p.low.min(at.from, at.to) == 0 || countUntil(p.firsts, at.to) >= due
+}
+
+func (p progress) mustHavePassed(at, earlier span) bool {
+	due := p.high.max(earlier.from, earlier.to) + countUntil(p.firsts, earlier.to)
+	return p.high.max(at.from, at.to) == 0 || countUntil(p.firsts, at.from-1) >= due
+}
+
+// catchUp bounds what a run may report of one group in a phase. Each array has the lower and the upper bound.
+type catchUp struct {
+	mayEnd, mustEnd       bool // within the phase
+	mayBehind, mustBehind bool // in the phase, or at its end
+	took, consuming       [2]time.Duration
+	received              [2]int
+}
+
+// boundCatchUp follows a group that has a backlog at the start of a phase. It has caught up when it has received as many
+// messages as were due at that start, and as were due a second ago.
+func (r *reference) boundCatchUp(c *consumerGroup, p progress, phase span) (out catchUp) {
+	start := span{phase.from, phase.from}
+	secondBefore := func(at span) span {
+		if at.from-sec >= phase.from {
+			return span{at.from - sec - backlogInterval, at.to - sec}
 		}
-		return all
+		return span{at.from - sec - reportInterval, at.to - sec}
 	}
-	return bounds{newGauge(within(sec)), newGauge(within(sec + reportInterval))}
+
+	lastRound := span{phase.from - reportInterval, phase.from}
+	isFirst := phase.from == r.start // the consumers wait for the start
+	out.mayBehind = isFirst || r.consumingTime(lastRound, c) < reportInterval || !p.mustHavePassed(start, secondBefore(start))
+	out.mustBehind = isFirst || r.consumingTime(lastRound, c) == 0 || !p.mayHavePassed(start, secondBefore(start))
+
+	// The sample that shows the group to have caught up is taken between earliest and latest. A sample is taken in every
+	// backlogInterval, so it sees each state that lasts that long.
+	earliest, latest := phase.to, phase.to
+	var passedFor, overdueFor time.Duration
+	for at := phase.from; at < phase.to && !out.mustEnd; at += ms {
+		step := span{at, min(at+ms, phase.to)}
+		mayBeRecent, mustBeRecent := p.mayHavePassed(step, secondBefore(step)), p.mustHavePassed(step, secondBefore(step))
+		if !out.mayEnd && mayBeRecent && p.mayHavePassed(step, start) {
+			out.mayEnd, earliest = true, at
+		}
+
+		passedFor = (passedFor + step.to - at) * time.Duration(oneIf(mustBeRecent && p.mustHavePassed(step, start)))
+		if passedFor >= backlogInterval {
+			out.mustEnd, latest = true, step.to
+		}
+
+		overdueFor = (overdueFor + step.to - at) * time.Duration(oneIf(!mayBeRecent))
+		out.mayBehind = out.mayBehind || !mustBeRecent
+		out.mustBehind = out.mustBehind || (!out.mayEnd && overdueFor >= backlogInterval)
+	}
+	out.mayBehind, out.mustBehind = out.mayBehind || !out.mustEnd, out.mustBehind || !out.mayEnd
+
+	// The catch-up ends with the last delivery before that sample, or else with the previous sample.
+	ends := [2]time.Duration{max(phase.from, earliest-backlogInterval), latest}
+	if n := countUntil(p.firsts, earliest-1); n > 0 {
+		ends[0] = max(ends[0], p.firsts[n-1])
+	}
+	if !out.mayEnd {
+		ends[0] = phase.to
+	}
+	for i, end := range ends {
+		out.took[i], out.consuming[i] = end-phase.from, r.consumingTime(span{phase.from, end}, c)
+	}
+
+	out.received[0] = max(0, countUntil(p.firsts, earliest-1)-countUntil(p.firsts, phase.from))
+	out.received[1] = countUntil(p.firsts, latest) - countUntil(p.firsts, phase.from-1)
+	return out
 }
 
-func (r *reference) checkBacklog(phase node, s span) {
-	all, acked := r.backlog(""), r.lastSecond()
-	backlog := phase.within("backlog", all.low.at(s.from), all.high.at(s.from))
+func (r *reference) checkBacklog(phase node, s span) { r.checkCatchUp(phase, s, r.backlog) }
+
+func (r *reference) checkCatchUp(phase node, s span, backlogOf func(*consumerGroup) bounds) {
+	var low, high int
+	var may, must []catchUp // of the groups that may have a backlog, and of those that must have one
+	for _, c := range r.consumers {
+		p := progress{bounds: backlogOf(c)}
+		for _, d := range where(r.receipts, func(d receipt) bool { return d.consumers == c && r.isFirst(d) }) {
+			p.firsts = append(p.firsts, d.at)
+		}
+		slices.Sort(p.firsts)
+
+		low, high = low+p.low.at(s.from), high+p.high.at(s.from)
+		if p.high.at(s.from) > 0 {
+			may = append(may, r.boundCatchUp(c, p, s))
+		}
+		if p.low.at(s.from) > 0 {
+			must = append(must, may[len(may)-1])
+		}
+	}
+	backlog := phase.within("backlog", low, high)
+
+	var took [2]int
+	for i, groups := range [][]catchUp{must, may} {
+		for _, c := range groups {
+			took[i] = max(took[i], int(c.took[i]/ms))
+		}
+	}
+
 	n := phase.child("catchUp")
-	if backlog <= max(100, acked.low.at(s.from)) || !n.exists() && backlog <= max(100, acked.high.at(s.from)) {
+	mayBehind, mustBehind := where(may, func(c catchUp) bool { return c.mayBehind }), where(must, func(c catchUp) bool { return c.mustBehind })
+	if backlog == 0 || mayBehind == nil || (mustBehind == nil && !n.exists()) {
+		phase.within("transitMillis", took[0], took[1])
 		return
 	}
+
 	n.equal("backlog", backlog)
-	// The sample that shows consumers to have caught up is taken between earliest and latest.
-	earliest, latest := never, never
-	for at, since := s.from, s.from; at <= s.to && latest == never; at += ms {
-		if earliest == never && all.low.at(at) <= max(100, acked.high.at(at)) {
-			earliest = at - ms
-		}
-		if earliest == never || all.high.at(at) > max(100, acked.low.at(at)) {
-			since = at + ms
-		} else if at-since >= backlogInterval {
-			latest = at
-		}
-	}
-	firsts := func(until time.Duration) []receipt {
-		return where(r.receipts, func(d receipt) bool { return span{s.from, until}.has(d.at) && r.isFirst(d) })
-	}
-	untilLast := func(until time.Duration) (millis int) {
-		for _, d := range firsts(min(until, s.to)) {
-			millis = int((d.at - s.from) / ms)
-		}
-		return millis
-	}
-	end := span{s.to, s.to}
-	if earliest == never || latest == never && n.count("millis") < 0 {
+	mayStayOpen := some(may, func(c catchUp) bool { return !c.mustEnd })
+	if some(must, func(c catchUp) bool { return !c.mayEnd }) || (mayStayOpen && n.count("millis") < 0) {
 		n.equal("millis", -1)
 	} else {
-		end.from = s.from + ms*time.Duration(n.within("millis", max(untilLast(earliest), int((earliest-backlogInterval-s.from)/ms)), int((min(latest, s.to)-s.from)/ms)))
-		end.to = end.from + ms
+		n.within("millis", took[0], took[1])
 	}
-	r.checkDrainRate(n, s.from, end, firsts(end.to))
+
+	n.within("received", sum(mustBehind, func(c catchUp) int { return c.received[0] }), sum(mayBehind, func(c catchUp) int { return c.received[1] }))
+	checkDrainRate(n, mayBehind, mustBehind)
 }
 
-// checkDrainRate checks the deliveries to the groups that are behind, over the time in which one of them could consume.
-// A group is behind while it has half of the mean backlog, which a run notices up to a backlogInterval later.
-func (r *reference) checkDrainRate(n node, from time.Duration, end span, firsts []receipt) {
-	var received, nanos [2]int // the lower and the upper bound
-	all, own := r.backlog(""), map[*consumerGroup]bounds{}
-	for _, c := range r.consumers {
-		own[c] = r.backlog(c.name)
+// checkDrainRate checks the rate of the slowest group that was behind and could consume. It is 0 if there is no such group.
+func checkDrainRate(n node, mayBehind, mustBehind []catchUp) {
+	rate := func(received int, consuming time.Duration) float64 {
+		return perSecond(received, max(consuming, ms).Seconds())
 	}
-	lastBehind, lastAhead := map[*consumerGroup]time.Duration{}, map[*consumerGroup]time.Duration{}
-	for at := from; at < end.to; at += ms {
-		for _, c := range r.consumers {
-			weight := 2 * len(r.consumers)
-			if weight*own[c].high.at(at) >= all.low.at(at) {
-				lastBehind[c] = at + 1
-			}
-			if weight*own[c].low.at(at) < all.high.at(at) {
-				lastAhead[c] = at + 1
-			}
-		}
-		for i, behind := range [][]*consumerGroup{
-			where(r.consumers, func(c *consumerGroup) bool { return lastAhead[c] < at-backlogInterval-ms }),
-			where(r.consumers, func(c *consumerGroup) bool { return lastBehind[c] > at-backlogInterval-ms }),
-		} {
-			step := span{at, max(at, min(at+ms, []time.Duration{end.from, end.to}[i]))}
-			received[i] += count(firsts, func(d receipt) bool { return step.has(d.at) && slices.Contains(behind, d.consumers) })
-			nanos[i] += int(r.consumingTime(step, behind...))
-		}
+	mayCount := where(mayBehind, func(c catchUp) bool { return c.mayEnd || c.consuming[1] > 0 })
+	mustCount := where(mustBehind, func(c catchUp) bool { return c.mustEnd || c.consuming[0] > 0 })
+
+	low, high := math.Inf(1), 0.0
+	for _, c := range mayCount {
+		low, high = min(low, rate(c.received[0], c.consuming[1])), max(high, rate(c.received[1], c.consuming[0]))
 	}
-	drained := n.within("received", received[0], received[1])
-	n.between("rate", perSecond(drained, float64(nanos[1])/1e9), perSecond(drained, float64(max(nanos[0], min(nanos[1], 1)))/1e9))
+	for _, c := range mustCount {
+		high = min(high, rate(c.received[1], c.consuming[0]))
+	}
+
+	if mustCount == nil && n.number("rate") == 0 {
+		low = 0
+	}
+	n.between("rate", low, high)
 }

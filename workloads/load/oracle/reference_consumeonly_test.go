@@ -31,7 +31,7 @@ func (r *reference) checkConsumerOnly() {
 		for _, broker := range r.target.brokers {
 			r.checkConsumed(n.element("brokers", "receive", broker), i, where(firsts, func(d receipt) bool { return d.place.broker == broker }))
 		}
-		r.checkStoredBacklog(n, r.actual(i), firsts)
+		r.checkStoredBacklog(n, r.actual(i))
 	}
 	r.checkConsumerOnlyLedger(firsts)
 	r.checkGenerators()
@@ -67,53 +67,37 @@ func (r *reference) checkConsumed(n node, phase int, firsts []receipt) {
 	}
 }
 
-// unread returns how many of the messages that were stored before a time the subscribers had not passed at another.
-func (r *reference) unread(at, storedBefore time.Duration) (n int) {
-	for _, c := range r.consumers {
-		for _, name := range c.subscribers() {
-			next := map[place]int{}
-			for _, d := range where(r.receipts, func(d receipt) bool { return d.subscriber == name && d.at < at }) {
-				next[d.place.at(0)] = max(next[d.place.at(0)], d.offset+1)
+// unread counts the stored messages that the subscribers of a group have not passed. The run's count rests on ends of the
+// queues that are up to a second old.
+func (r *reference) unread(c *consumerGroup) bounds {
+	var low, high []span
+	for _, name := range c.subscribers() {
+		own := where(r.receipts, func(d receipt) bool { return d.subscriber == name })
+		for _, s := range r.stored {
+			passed := never
+			for _, d := range own {
+				if d.offset >= s.offset && d.place.at(0) == s.place.at(0) {
+					passed = min(passed, d.at)
+				}
 			}
-			// The target may commit past a message that it does not deliver.
-			mayBePassed := storedBefore < at
-			n += count(r.stored, func(s storage) bool {
-				return s.at < storedBefore && s.offset >= next[s.place.at(0)] && (!mayBePassed || c.selects(s.message) && s.copies > 0)
-			})
+			high = append(high, span{s.at, passed + 1})
+
+			known := s.at + sec + reportInterval + 1
+			if s.at < 1 {
+				known = s.at
+			}
+			if c.selects(s.message) && s.copies > 0 { // the target may commit past a message that it does not deliver
+				low = append(low, span{known, passed})
+			}
 		}
 	}
-	return n
+	return bounds{newGauge(low), newGauge(high)}
 }
 
-// checkStoredBacklog checks the backlog of a phase, which rests on ends of the queues that are up to a second old.
-func (r *reference) checkStoredBacklog(phase node, s span, firsts []receipt) {
-	if r.target.admin == "none" {
-		return
+func (r *reference) checkStoredBacklog(phase node, s span) {
+	if r.target.admin != "none" {
+		r.checkCatchUp(phase, s, r.unread)
 	}
-	low := func(at time.Duration) int { return r.unread(at+1, max(1, at-sec-reportInterval)) }
-	high := func(at time.Duration) int { return r.unread(at, at) }
-	if s.from == r.start {
-		low = func(at time.Duration) int {
-			return r.unread(at+time.Duration(oneIf(at > r.start)), max(1, at-sec-reportInterval))
-		}
-	}
-	n := phase.child("catchUp")
-	if backlog := phase.within("backlog", low(s.from), high(s.from)); backlog <= 100 {
-		return
-	}
-	n.equal("backlog", phase.count("backlog"))
-	end := s.from + ms*time.Duration(n.count("millis"))
-	if n.count("millis") < 0 {
-		end = s.to
-		n.require("millis", high(end-reportInterval) > 100, "the time at which the consumers caught up")
-	} else {
-		n.require("millis", low(end+reportInterval) <= 100 && high(max(s.from, end-reportInterval)) > 100, "the time at which the consumers caught up")
-	}
-	until := func(t time.Duration) int {
-		return count(firsts, func(d receipt) bool { return span{s.from, t}.has(d.at) })
-	}
-	drained := n.within("received", until(end)*oneIf(len(r.consumers) == 1), until(end+reportInterval))
-	n.between("rate", perSecond(drained, (end+ms-s.from).Seconds()), perSecond(drained, max(1, end-s.from).Seconds()))
 }
 
 func (r *reference) checkConsumerOnlyLedger(firsts []receipt) {

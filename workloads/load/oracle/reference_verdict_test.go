@@ -195,6 +195,8 @@ func (r *reference) catchUpValue(t threshold) float64 {
 	switch n := phase.child("catchUp"); {
 	case !phase.exists() || !n.exists() && !some(r.receipts, r.isFirst):
 		return math.NaN()
+	case t.metric == "catchUp" && !n.exists():
+		return 1000 * phase.number("transitMillis")
 	case t.metric == "catchUp" && n.number("millis") >= 0:
 		return 1000 * n.number("millis")
 	case t.metric == "drainRate" && n.exists():

@@ -95,7 +95,7 @@ func New(cfg Config) *Aggregator {
 		generators: make([]generatorState, cfg.Layout.Generators), groups: make([]groupState, len(plan.Consumers)),
 		uncollected: recorder.New(runtime.GOMAXPROCS(0), phases, producers, producers+len(plan.Consumers)),
 		brokers:     map[string]*tallies{}, due: recorder.NewGrid[int64](phases, producers),
-		interval: interval{planned: map[string]int64{}}, backlogs: newBacklogTracker(phases),
+		interval: interval{planned: map[string]int64{}}, backlogs: newBacklogTracker(phases, len(plan.Consumers)),
 		outages: outageState{acked: map[outageEnd][]ledger.SequenceSet{}},
 	}
 	for g := range a.groups {
@@ -118,7 +118,7 @@ func (a *Aggregator) Start(at time.Time) {
 	a.uncollected.SetStart(at)
 	if a.plan.ConsumesOnly() { // even the first phase may inherit a backlog
 		a.sampleBacklog()
-		a.backlogs.beginPhase(a.backlogs.recent[len(a.backlogs.recent)-1], minInTransit)
+		a.backlogs.beginPhase()
 	}
 }
 
@@ -182,7 +182,7 @@ func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
 	}
 	lane.ByPriority, lane.Steady, lane.DueUnknown = g.byPriority, g.steady, a.cfg.Unknown.DelayLevels
 	lane.RecordDelivery(phase, a.timeline.CompletionPhase(phase, at), d)
-	a.backlogs.recordDelivery(at)
+	a.backlogs.recordDelivery(d.Group, at)
 }
 
 // Collect moves what has been added into the totals, the current interval and the windows of thresholds. Collect must

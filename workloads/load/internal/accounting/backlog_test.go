@@ -9,27 +9,47 @@ import (
 	"rmqbench/results"
 )
 
-// At 5,000 messages a second, 1,250 in transit are not a backlog. 6,000 are, until no more than a second's
-// worth is left.
 func TestCatchUpTracker(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		behind int64
-		want   *results.CatchUp
-	}{{1250, nil}, {6000, &results.CatchUp{Backlog: 6000, Millis: 200, Received: 2000, Rate: 10_000}}} {
-		f := newBacklogTracker(2)
-		for i := range int64(200) {
-			at := time.Duration(i) * 20 * time.Millisecond
-			acked, phase, outstanding := 100*i, 0, min(c.behind, 100*i)
-			if at >= 2*time.Second {
-				phase = 1
-				outstanding = max(1250, c.behind-(i-100)*100) // twice as fast as they come
+	const round = 20 * time.Millisecond
+	for name, c := range map[string]struct {
+		backlog           int64 // at the start of the second phase, after 100 rounds
+		arrivals, drained int64 // per round; the group is that fast only in the second phase
+		wasAway           bool
+		want              results.Phase
+	}{
+		"in transit":   {1200, 100, 100, false, results.Phase{TransitMillis: 240}},
+		"behind":       {15_000, 200, 250, false, results.Phase{CatchUp: &results.CatchUp{Millis: 2000, Received: 25_000, Rate: 12_500}}},
+		"never":        {15_000, 200, 200, false, results.Phase{CatchUp: &results.CatchUp{Millis: -1, Received: 39_800, Rate: 10_000}}},
+		"few and old":  {3, 0, 1, false, results.Phase{CatchUp: &results.CatchUp{Millis: 60, Received: 3, Rate: 50}}},
+		"new but away": {3, 1, 1, true, results.Phase{CatchUp: &results.CatchUp{Millis: 60, Received: 3, Rate: 50}}},
+	} {
+		tracker, received := newBacklogTracker(2, 1), int64(0)
+		for i := range int64(300) {
+			at, due := time.Duration(i)*round, max(c.backlog*min(i, 1), i*c.arrivals)
+			if i <= 100 {
+				received = max(0, due-c.backlog)
+			} else {
+				received = min(due, received+c.drained)
 			}
-			f.recordDelivery(at)
-			f.observe(backlogSample{phase: phase, at: at, acked: acked, received: acked - outstanding, backlog: outstanding})
+
+			g := groupSample{backlog: due - received, received: received, ableFrom: at - round, ableUntil: at}
+			if c.wasAway && i <= 100 {
+				g.ableFrom = at
+			}
+			tracker.recordDelivery(0, at)
+			tracker.observe(backlogSample{phase: int(min(1, i/100)), at: at, groups: []groupSample{g}})
 		}
-		if d := cmp.Diff([]*results.CatchUp{nil, c.want}, []*results.CatchUp{f.phases[0].catchUp, f.phases[1].catchUp}); d != "" {
-			t.Errorf("%d behind (-want +got):\n%s", c.behind, d)
+
+		c.want.Backlog = c.backlog
+		if c.want.CatchUp != nil {
+			c.want.CatchUp.Backlog = c.backlog
+		}
+
+		var got results.Phase
+		tracker.phases[1].describe(&got)
+		if d := cmp.Diff(c.want, got); d != "" {
+			t.Errorf("%s (-want +got):\n%s", name, d)
 		}
 	}
 }

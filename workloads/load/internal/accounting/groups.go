@@ -24,8 +24,6 @@ type groupState struct {
 	members       int  // including members that are starting
 	pausedUntil   time.Duration
 	hiddenUntil   time.Time    // see HiddenUntil
-	hadBacklog    bool         // in the previous round
-	received      int64        // deliveries up to the previous round
 	firstReplayAt atomic.Int64 // Unix nanoseconds of the first replay after a rewind, or 0
 }
 

@@ -30,7 +30,9 @@ func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *jud
 	for i := range a.timeline.Phases {
 		total := recorder.SumTallies(a.totals().Phase(i))
 		if all.Add(total); !aborted || a.timeline.From(i) < a.timeline.StoppedAt() || total.Used {
-			run.Phases, evidence.Backlogs = append(run.Phases, a.phaseResult(i, total)), append(evidence.Backlogs, a.backlogs.phases[i].behind)
+			phase := a.phaseResult(i, total)
+			run.Phases = append(run.Phases, phase)
+			evidence.Backlogs = append(evidence.Backlogs, a.backlogs.phases[i].waitedFor(&phase))
 		}
 	}
 	run.Generator.Lateness, run.Generator.Dropped = all.Hist[recorder.Lateness].Latency(0), all.Outcomes[driver.Dropped]
@@ -64,11 +66,13 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 // phaseResult sums up phase i, whose tallies add up to total.
 func (a *Aggregator) phaseResult(i int, total *recorder.Tally) results.Phase {
 	from, to := a.timeline.Bounds(i)
-	p, inherited := &a.timeline.Phases[i], &a.backlogs.phases[i]
+	p := &a.timeline.Phases[i]
 	out := results.Phase{
 		Name: p.Name, StartMillis: from.Milliseconds(), EndMillis: to.Milliseconds(), Warmup: p.Warmup,
-		Closed: layout.HasClosedLoop(p, ""), Operations: []results.Operation{}, Backlog: inherited.backlog, CatchUp: inherited.catchUp,
+		Closed: layout.HasClosedLoop(p, ""), Operations: []results.Operation{},
 	}
+	a.backlogs.phases[i].describe(&out)
+
 	var planned int64
 	for _, n := range a.due.Phase(i) {
 		planned += n
