@@ -23,6 +23,7 @@ func (s *state) confirm(ctx context.Context, consequences i18n.Message) error {
 	case !visible || s.stdin == nil || !term.IsTerminal(int(s.stdin.Fd())):
 		return i18n.Errorf("it needs your consent, and there is no terminal to ask on\n%s\nAdd --yes to send them", consequences)
 	default:
+		s.display.Flush() // a full queue would skip the question
 		s.logf("%s\nSend them? [y/N] ", consequences)
 		if err := s.awaitYes(ctx); err != nil {
 			return err

@@ -111,6 +111,8 @@ func (s *state) main(ctx context.Context) int {
 	root.SetArgs(s.args)
 	addExitCodes(root)
 	err := root.ExecuteContext(ctx)
+	s.display.Flush() // a full queue would skip the closing message
+
 	var exit *exitError
 	switch {
 	case err == nil:
@@ -171,19 +173,18 @@ func (s *state) sprintf(format string, args ...any) string {
 	return s.language().Text(i18n.Sprintf(format, args...))
 }
 
-// logf writes to standard error, and ignores errors. Like printf and printJSON, it waits for the reader of the output,
-// so it must not be called during a run.
+// logf writes to standard error. It does not wait for the write, and ignores errors.
 func (s *state) logf(format string, args ...any) {
-	s.display.Flush()
-	_, _ = io.WriteString(s.stderr, s.sprintf(format, args...))
+	stderr, text := s.stderr, s.sprintf(format, args...)
+	s.display.Offer(
+		func() { _, _ = io.WriteString(stderr, text) },
+		func(n int) { _, _ = io.WriteString(stderr, s.sprintf("%s\n", load.DescribeSkipped(n))) })
 }
 
-// note writes a line to standard error, without waiting for it.
-func (s *state) note(text i18n.Message) {
-	write := func(line i18n.Message) { _, _ = io.WriteString(s.stderr, s.sprintf("%s\n", line)) }
-	s.display.Offer(func() { write(text) }, func(n int) { write(load.DescribeSkipped(n)) })
-}
+// note writes a line to standard error.
+func (s *state) note(text i18n.Message) { s.logf("%s\n", text) }
 
+// printf writes a result to standard output. Like printJSON, it waits for the reader, so a run must not call it.
 func (s *state) printf(format string, args ...any) error {
 	s.display.Flush()
 	_, err := io.WriteString(s.stdout, s.sprintf(format, args...))
