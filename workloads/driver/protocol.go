@@ -73,6 +73,12 @@ type Protocol interface {
 // to any member, and one that is not acknowledged comes again after ConsumerConfig.Invisible or DefaultInvisible.
 type Popper interface{ AlwaysPops() }
 
+// ConnectionCounter is a Driver whose clients have connections of their own.
+type ConnectionCounter interface {
+	// ConnectionsPerClient returns how many connections a producer or consumer keeps if its topic is on that many servers.
+	ConnectionsPerClient(servers int) int
+}
+
 // DefaultInvisible is the invisible time that proxies give to push consumers.
 const DefaultInvisible = time.Minute
 

@@ -29,6 +29,8 @@ type Evidence struct {
 	ClientErrors []ClientError
 
 	Generators []Generator // without those that have died
+	// GeneratorFaults say that requests failed because a generator lacked files or ports. Such errors are not the target's.
+	GeneratorFaults []i18n.Message
 
 	// TargetNotes are about the target, and Limitations about what the run could not see. Both leave it valid.
 	TargetNotes, Limitations []i18n.Message

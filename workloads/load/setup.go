@@ -97,7 +97,8 @@ func (co *coordinator) setup(ctx context.Context) error {
 		}
 	}
 	for _, step := range []func(context.Context) error{
-		co.checkMembers, co.preflight, co.checkBrokers, co.announceTopology, co.confirmSending, co.checkBacklogs, co.skipToEnd,
+		co.checkMembers, co.preflight, co.checkBrokers, co.checkFileLimits,
+		co.announceTopology, co.confirmSending, co.checkBacklogs, co.skipToEnd,
 	} {
 		if err := step(ctx); err != nil {
 			return err

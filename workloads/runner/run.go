@@ -183,7 +183,7 @@ func (r *run) finish(problem error) (*results.Record, error) {
 // isSetupProblem reports whether an error that has prevented a run would prevent every other run too.
 func isSetupProblem(err error) bool {
 	return driver.IsSetupError(err) || errors.Is(err, load.ErrGroupInUse) || errors.Is(err, errNotEffective) ||
-		errors.Is(err, workloads.ErrUnknownBroker) || errors.Is(err, wire.ErrCluster) ||
+		errors.Is(err, workloads.ErrUnknownBroker) || errors.Is(err, wire.ErrCluster) || errors.Is(err, load.ErrFileLimit) ||
 		errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.HostnameError)) || errors.As(err, new(tls.RecordHeaderError))
 }
 

@@ -38,6 +38,9 @@ type worker struct {
 	message atomic.Pointer[driver.Message]
 }
 
+// ConnectionsPerClient implements driver.ConnectionCounter. Each client also connects to a name server.
+func (d *Driver) ConnectionsPerClient(servers int) int { return servers + 1 }
+
 // NewProducer starts a new client and makes it look up the route.
 func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (driver.Producer, error) {
 	if cfg.Timeout <= 0 {

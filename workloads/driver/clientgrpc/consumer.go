@@ -38,6 +38,9 @@ type consumer struct {
 	awaited   atomic.Int64 // receives that have to begin before the member is ready
 }
 
+// ConnectionsPerClient implements driver.ConnectionCounter.
+func (d *Driver) ConnectionsPerClient(servers int) int { return servers }
+
 // NewConsumer starts a client, which joins the group.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
 	c := &consumer{session: d.newSession(), cfg: cfg, ready: make(chan struct{})}

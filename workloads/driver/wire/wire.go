@@ -105,6 +105,9 @@ func (d *Driver) Close() error {
 	return nil
 }
 
+// ConnectionsPerClient implements driver.ConnectionCounter. The clients share their connections to the name servers.
+func (d *Driver) ConnectionsPerClient(servers int) int { return servers }
+
 // ReportErrors implements driver.ErrorReporter.
 func (d *Driver) ReportErrors(report func(driver.ClientError)) { d.nameServers.report.Store(&report) }
 

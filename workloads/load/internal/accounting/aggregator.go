@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/judge"
@@ -74,6 +75,7 @@ type generatorState struct {
 	lastDisconnect int64
 	usage          *results.NodePoint
 	steal          float64
+	fault          i18n.Message
 	final          *observation.Final
 }
 
@@ -148,6 +150,7 @@ func (a *Aggregator) Add(at time.Duration, round []*observation.Report) (err err
 
 func (a *Aggregator) addReport(g *generatorState, r *observation.Report) error {
 	g.lastDisconnect, g.final = r.LastDisconnect, r.Final
+	g.fault = r.Fault
 	a.outages.detector.Add(r.Marks...)
 	a.evidence.add(r)
 	if r.Usage != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/judge"
 	"rmqbench/workloads/load/internal/layout"
@@ -46,6 +47,13 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 		run.Generators = append(run.Generators, results.GeneratorShare{Index: i, Host: host})
 	}
 	for i, g := range a.generators {
+		if fault := g.fault; !fault.IsZero() {
+			if len(a.cfg.Hosts) > 0 {
+				fault = i18n.Coded("generator.fault", "generator %d (%s): %s", i, a.cfg.Hosts[i], fault)
+			}
+			evidence.GeneratorFaults = append(evidence.GeneratorFaults, fault)
+		}
+
 		if g.final == nil { // the generator has died
 			continue
 		}

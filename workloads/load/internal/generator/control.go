@@ -14,6 +14,8 @@ import (
 type Control interface {
 	// Now reads the generator's clock.
 	Now(ctx context.Context) (time.Time, error)
+	// CountFiles returns the open files of the generator's process, and their limit.
+	CountFiles(ctx context.Context) (FileCount, error)
 	// Prepare must precede all of the following commands except Stop.
 	Prepare(ctx context.Context, p Preparation) error
 	// Join starts a member of a consumer group, without waiting until it owns queues.

@@ -76,7 +76,7 @@ func (g *group) join(ctx context.Context, d driver.Driver, request Member) (err 
 		cfg.Reply = m.reply
 	}
 	if m.consumer, err = d.NewConsumer(ctx, cfg); err != nil {
-		return err
+		return g.observer.errors.explainStartError(err, g.clock.Now())
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -54,10 +54,15 @@ type clientErrors struct {
 	log      *slog.Logger
 	protocol driver.Protocol
 	closing  atomic.Bool // see recorder.ErrorKey.Closing
+	shortage shortage
 }
 
 // add counts a failed request other than a send.
 func (c *clientErrors) add(err driver.ClientError, now time.Time) {
+	if err.Code == 0 { // with a code, the text is about the broker's machine
+		c.shortage.record(findShortage(err.Text), now)
+	}
+
 	if !c.closing.Load() {
 		c.warn(c.Add(recorder.ErrorKey{Op: err.Op, Code: err.Code}, err.Text, 0, now))
 	}
@@ -65,6 +70,10 @@ func (c *clientErrors) add(err driver.ClientError, now time.Time) {
 
 // addSend counts a failed attempt to send a number of messages, and returns the total for warn.
 func (c *clientErrors) addSend(op driver.Op, r driver.Result, messages int, now time.Time) recorder.ErrorCount {
+	if r.Code == 0 {
+		c.shortage.record(findShortage(r.Remark), now)
+	}
+
 	key, rejected := recorder.ErrorKey{Op: op, Code: r.Code, Closing: c.closing.Load()}, 0
 	if r.Code != 0 {
 		key.Kind, rejected = c.protocol.RejectionKind(r.Code, r.Remark), messages

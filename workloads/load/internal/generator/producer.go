@@ -52,7 +52,7 @@ func startInstance(ctx context.Context, d driver.Driver, s *source, number, n in
 		MaxSend: p.LargestSend(), Compression: p.Compression, CompressFrom: p.CompressFrom, Batches: p.SendsBatches(),
 	})
 	if err != nil {
-		return nil, i18n.Errorf("starting producer %s: %w", i.name, err)
+		return nil, i18n.Errorf("starting producer %s: %w", i.name, s.observer.errors.explainStartError(err, s.clock.Now()))
 	}
 	i.buffered, _ = i.producer.(driver.BufferedProducer)
 	return i, nil

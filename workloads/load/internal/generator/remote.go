@@ -28,6 +28,7 @@ const (
 	stopMethod           command[time.Duration] = "load.stop"
 
 	nowMethod    rpc.Method[rpc.None, time.Time]           = "load.now"
+	filesMethod  rpc.Method[rpc.None, FileCount]           = "load.countFiles"
 	reportMethod rpc.Method[observation.Request, []byte]   = "load.report"
 	sampleMethod rpc.Method[bool, []byte]                  = "load.sample"
 	locateMethod rpc.Method[MessageID, *failover.Location] = "load.locate"
@@ -47,6 +48,7 @@ func Serve(conn *rpc.Conn, g Control) {
 	handle(conn, awaitSentMethod, func(ctx context.Context, _ rpc.None) error { return g.AwaitSent(ctx) })
 	handle(conn, stopMethod, g.Stop)
 	nowMethod.Handle(conn, func(ctx context.Context, _ rpc.None) (time.Time, error) { return g.Now(ctx) })
+	filesMethod.Handle(conn, func(ctx context.Context, _ rpc.None) (FileCount, error) { return g.CountFiles(ctx) })
 	sampleMethod.Handle(conn, g.Sample)
 	locateMethod.Handle(conn, g.Locate)
 	// The reports of a run are one gob stream, so that their types are described once. JSON costs the coordinator too much.
@@ -121,6 +123,10 @@ func (r remote) Stop(ctx context.Context, grace time.Duration) error {
 
 func (r remote) Now(ctx context.Context) (time.Time, error) {
 	return nowMethod.Call(ctx, r.conn, rpc.None{})
+}
+
+func (r remote) CountFiles(ctx context.Context) (FileCount, error) {
+	return filesMethod.Call(ctx, r.conn, rpc.None{})
 }
 
 func (r remote) Sample(ctx context.Context, more bool) ([]byte, error) {

@@ -28,6 +28,7 @@ type reporter struct {
 	errors       recorder.ErrorCursor
 	journalEnded bool
 	heartbeat    outage.Heartbeat
+	lastReport   time.Duration
 
 	// The following fields are set by start.
 	pacers    []*pacer
@@ -81,6 +82,7 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 		return out
 	}
 	if r.clock.HasStart() {
+		r.addShortage(out)
 		marks := o.recorder.TakeMarks()
 		r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that the stall delayed
 		out.Marks, r.heartbeat.Stalls = append(marks, r.heartbeat.Stalls...), nil
@@ -105,6 +107,22 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 		out.Final, out.SendWindows = r.final(), r.takeSendWindows()
 	}
 	return out
+}
+
+// addShortage reports that the generator lacks files or ports. That time counts as a stall of the generator, so that its
+// failures are no evidence of an outage.
+func (r *reporter) addShortage(out *observation.Report) {
+	shortage, now := &r.observer.errors.shortage, r.clock.Now()
+	if slices.ContainsFunc(out.Errors, func(c recorder.ErrorCount) bool { return c.Code == 0 }) && r.clock.IsReal() {
+		shortage.record(probeShortage(), now)
+	}
+
+	fault, isActive := shortage.describe(now)
+	elapsed := max(0, r.clock.Elapsed())
+	if isActive {
+		r.heartbeat.Stalls = append(r.heartbeat.Stalls, outage.Mark{Kind: outage.Stalled, First: r.lastReport, At: elapsed})
+	}
+	out.Fault, r.lastReport = fault, elapsed
 }
 
 // cut begins a report. With tallies, the report is a consistent cut: each arrival and each result is either in all of the

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/load/internal/outage"
 	"rmqbench/workloads/load/internal/recorder"
@@ -28,6 +29,8 @@ type Report struct {
 	LastDisconnect int64
 	// Declined is set once a guarded group has received a foreign message.
 	Declined *Declined
+	// Fault is set once requests have failed because the generator lacked files or ports.
+	Fault i18n.Message
 
 	// The following fields are set if the request asks for tallies, and together with Final.
 	Tallies   []byte  // see recorder.Recorder.Export
