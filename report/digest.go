@@ -34,7 +34,7 @@ func Summary(rec *results.Record, o tty.Options, footer ...string) string {
 	d.Headlines(all, len(conclusions[0].Headlines))
 	thresholds, _, _ := thresholdTable(l, run)
 	d.Thresholds(thresholds)
-	d.Notes(doc.Essential, doc.Essential, l.Sentences(append(run.ExplainSendErrors(), essential...))...)
+	d.Notes(doc.Essential, doc.Essential, l.Sentences(slices.Concat(run.ExplainSendErrors(), run.ExplainNegativeTimes(), essential))...)
 	addFindings(d, rec)
 	d.Table(l.Sprintf("Phases"), phaseRows(l, run))
 	d.Table(l.Sprintf("Outages"), outageTable(l, run))
@@ -58,7 +58,9 @@ func newDigest(run *results.Run, v Verdict, o tty.Options) *doc.Digest {
 
 // splitEssential separates the notes that a summary must show: what the verdict has ignored, and what the user has to clean up.
 func splitEssential(all []i18n.Message) (essential, others []i18n.Message) {
-	isEssential := func(m i18n.Message) bool { return m.Code == "drill.excused" || m.Code == "cleanup.failed" }
+	isEssential := func(m i18n.Message) bool {
+		return m.Code == "drill.excused" || m.Code == "consumerOnly.untimed" || m.Code == "cleanup.failed"
+	}
 	essential = slices.DeleteFunc(slices.Clone(all), func(m i18n.Message) bool { return !isEssential(m) })
 	return essential, slices.DeleteFunc(slices.Clone(all), isEssential)
 }

@@ -200,7 +200,7 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	if run.Ledger.RolledBack > 0 { // the ledger counts these apart from the acknowledged ones
 		sent.Head[slices.Index(sent.Head, l.Sprintf("Acked"))] = l.Sprintf("Acked or rolled back")
 	}
-	var negative, failures int64
+	var failures int64
 	for _, p := range run.Phases {
 		o := present.Operation(p, results.OpSend)
 		if o == nil {
@@ -217,7 +217,6 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 			addLatency(l, rec, &failed, o.Name, o.ErrorLatency, phaseName(l, p))
 		}
 		addErrorKinds(l, &kind, p, o)
-		negative += o.NegativeTime
 		failures += o.Latency.Failed
 	}
 	if len(sent.Rows) == 0 {
@@ -233,9 +232,6 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 		s.Lead = append(s.Lead, l.Sprintf("Messages with an error rank as slower than all others. A percentile that falls among them is shown as n/a."))
 	}
 	s.Caveats = warnClosedLoops(l, run.Phases)
-	if negative > 0 {
-		s.Caveats = append(s.Caveats, l.Sprintf("%s excluded from all latencies: the clock was set back.", l.Plural(negative, "negative duration")))
-	}
 	s.AddTables(sent, kind, intended, service, failed)
 	return s
 }

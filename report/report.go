@@ -96,7 +96,7 @@ var leads = map[Question]struct {
 func newDocument(g runReport) *doc.Document {
 	l, rec, run := g.Lang, g.Record, &g.Run
 	lead := leads[Conclusions(rec, l)[0].Question]
-	reasons := run.Verdict.Messages()
+	reasons := append(run.Verdict.Messages(), run.ExplainNegativeTimes()...)
 	reasons = slices.Insert(reasons, min(1, len(reasons)), run.ExplainSendErrors()...) // the page folds all but the first two
 	v := &doc.Document{
 		Lang: l, Kind: l.Sprintf("rmqbench report"),

@@ -310,6 +310,9 @@ type Operation struct {
 	CompletedBytes int64  `json:"completedBytes,omitempty"` // of the bodies of Completed; see ByteRate
 	OneWay         int64  `json:"oneWay,omitempty"`         // the part of Planned sent one-way; in neither Count nor Errors
 	Untimed        int64  `json:"untimed,omitempty"`        // the part of Count from other applications; has no latency
+	// ClockSkew is the most by which a message seemed to be received before it was sent, in microseconds. The sender's clock
+	// is ahead by at least that much.
+	ClockSkew int64 `json:"clockSkew,omitempty"`
 
 	Priorities []Priority `json:"priorities,omitempty"` // of receive, in topics with priorities; ascending
 }

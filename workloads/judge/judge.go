@@ -284,6 +284,8 @@ type Sum struct {
 	Bytes     int64 // of the bodies of Completed
 	// Offered is Planned if that is known from the schedule, and otherwise 0.
 	Offered int64
+	// Omitted counts the successes that are missing from Times, because their time was negative or unknown.
+	Omitted int64
 }
 
 // Value returns a metric by its name in thresholds. A percentile that falls among failed messages is +Inf,
@@ -325,6 +327,7 @@ func (s *Sum) Samples() int64 {
 func (s *Sum) add(o *results.Operation, metric string) {
 	s.Offered += o.Planned
 	s.Count += o.Count
+	s.Omitted += o.Omitted()
 	s.Completed += o.Completed
 	s.Bytes += o.CompletedBytes
 	if metric != "errorRate" {

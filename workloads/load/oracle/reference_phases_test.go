@@ -202,6 +202,7 @@ func (r *reference) checkOperation(n node, op string, ofBroker bool, phase int, 
 	n.equal("completedBytes", sum(completed, bytes))
 	n.equal("sends", count(own, func(s *sample) bool { return op == "send" && s.isOK() && s.leadsBatch }))
 	n.equal("negativeTime", 0)
+	n.equal("clockSkew", 0)
 	n.equal("oneWay", count(own, func(s *sample) bool { return s.result == "one-way" }))
 	latencies(own, fromIntended).check(n.child("latency"))
 	errors, untilError := map[string]int{}, distribution{}

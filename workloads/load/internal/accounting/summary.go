@@ -188,7 +188,7 @@ func deliveryOperations(group string, t *recorder.Tally, prompt, delayed int64) 
 		Name: results.OpReceive, Group: group, Planned: t.Expected, Count: t.Received, Errors: map[string]int64{},
 		Completed: t.Completed.Received, CompletedBytes: t.Completed.ReceivedBytes, Bytes: t.ReceivedBytes, Untimed: t.Untimed,
 		Latency:      t.Hist[recorder.ReceiveLatency].Latency(prompt),
-		NegativeTime: t.Negative[recorder.ReceiveLatency],
+		NegativeTime: t.Negative[recorder.ReceiveLatency], ClockSkew: t.ClockSkew.Microseconds(),
 	}
 	for priority, h := range t.Hist[recorder.PriorityLatency:] {
 		if h.Count() > 0 {

@@ -157,11 +157,20 @@ func sumOf(op string, t *recorder.Tally) *judge.Sum {
 	times, c := t.Log(op).Export(), &t.Completed
 	switch op {
 	case results.OpSend:
-		return &judge.Sum{Times: times, Count: t.Outcomes[driver.Acked], Completed: c.Acked, Failed: t.Errors(), Bytes: c.Bytes}
+		return &judge.Sum{
+			Times: times, Count: t.Outcomes[driver.Acked], Completed: c.Acked, Failed: t.Errors(), Bytes: c.Bytes,
+			Omitted: t.Negative[recorder.SendLatency],
+		}
 	case results.OpReply:
-		return &judge.Sum{Times: times, Count: t.Hist[recorder.ReplyLatency].Count(), Completed: c.Acked, Failed: t.Errors()}
+		return &judge.Sum{
+			Times: times, Count: t.Hist[recorder.ReplyLatency].Count(), Completed: c.Acked, Failed: t.Errors(),
+			Omitted: t.Negative[recorder.ReplyLatency],
+		}
 	case results.OpReceive:
-		return &judge.Sum{Times: times, Count: t.Received, Completed: c.Received, Bytes: c.ReceivedBytes}
+		return &judge.Sum{
+			Times: times, Count: t.Received, Completed: c.Received, Bytes: c.ReceivedBytes,
+			Omitted: t.Negative[recorder.ReceiveLatency] + t.Untimed,
+		}
 	}
 	return &judge.Sum{Times: times, Count: t.DelayedReceived(), Completed: c.Delayed}
 }

@@ -232,6 +232,9 @@ func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 	} else {
 		t.Record(m, d, 1)
 	}
+	if !r.Untimed && !r.Delayed {
+		t.ClockSkew = max(t.ClockSkew, -d)
+	}
 	if l.Steady {
 		at := time.Duration(r.At - l.stripe.start.UnixNano())
 		l.stripe.delivered.Add(broker*tickSlots+int(uint(at/outage.Tick)%tickSlots), outage.Delivered, at-d, at)

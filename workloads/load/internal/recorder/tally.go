@@ -59,6 +59,7 @@ type Tally struct {
 	Delayed       int64           // the part of Expected that is delayed messages
 	Received      int64           // first deliveries
 	Untimed       int64           // the part of Received that has no latency; see ledger.FirstDelivery
+	ClockSkew     time.Duration   // the most by which a delivery seemed to precede its send; set only in the accounting
 	AckedBytes    int64           // payload bytes acknowledged
 	Sends         int64           // acknowledged sends, each of a message or a batch
 	ReceivedBytes int64           // payload bytes received
@@ -88,6 +89,7 @@ func (t *Tally) Add(from *Tally) {
 		return
 	}
 	t.Used = true
+	t.ClockSkew = max(t.ClockSkew, from.ClockSkew)
 	for m, h := range from.Hist {
 		t.Negative[m] += from.Negative[m]
 		if h.Count() == 0 {
