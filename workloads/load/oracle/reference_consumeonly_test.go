@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"time"
 )
 
 // checkConsumerOnly is check for a run without producers, in which a message belongs to the phase of its first delivery.
@@ -44,7 +43,8 @@ func (r *reference) checkConsumerOnly() {
 	r.run.child("verdict").equal("status", "valid")
 	r.run.child("verdict").equal("result", map[bool]string{true: "PASS", false: "FAIL"}[received > 0 && r.run.child("ledger").count("corrupt") == 0])
 	if last := r.phases[len(r.phases)-1]; last.name == "drain" && r.target.admin != "none" && r.stop < r.planned[len(r.planned)-1].to {
-		r.run.require("finished", r.unread(r.stop, r.stop-sec-reportInterval) == 0, "a drain that lasts while there is a backlog")
+	hasUnread := func(c *consumerGroup) bool { return r.unread(c).low.at(r.stop-1) > 0 }
+		r.run.require("finished", !some(r.consumers, hasUnread), "a drain that lasts while there is a backlog")
 	}
 	r.run.rejectUnchecked()
 }
