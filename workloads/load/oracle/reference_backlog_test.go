@@ -51,6 +51,10 @@ func (r *reference) backlog(c *consumerGroup) bounds {
 				if s.isLocated() || shift > 0 {
 					all, from = append(all, span{from - widen, min(skip.from, s.end) + widen}), max(from, skip.to)
 				}
+				if s.copies > 1 && shift > 0 { // a client knows only the acknowledged copy, and a rewind may skip only that one
+					from = never
+					break
+				}
 			}
 			all = append(all, span{from - widen, s.end + widen})
 		}
