@@ -36,8 +36,8 @@ func (co *coordinator) checkFileLimits(ctx context.Context) error {
 
 		if needed := files.Open + connections + spareFiles; needed > files.Limit {
 			return i18n.Errorf("%w: it is %d, and the run needs about %d, of which %d are the connections of its clients; "+
-				"raise the hard limit (`ulimit -n %d`, LimitNOFILE in systemd, --ulimit nofile in Docker), or use fewer producers "+
-				"and consumers", ErrFileLimit, files.Limit, needed, connections, 2*needed)
+				"raise the hard limit (`ulimit -n %d`, LimitNOFILE in systemd, --ulimit nofile in Docker), "+
+				"or use fewer producers and consumers", ErrFileLimit, files.Limit, needed, connections, 2*needed)
 		}
 		return nil
 	})

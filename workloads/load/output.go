@@ -47,7 +47,8 @@ func newOutput(cfg Config, c *clock.Run, end *ending) *output {
 
 // DescribeSkipped tells the reader of a live display that it has missed n intervals and notes.
 func DescribeSkipped(n int) i18n.Message {
-	return i18n.Sprintf("%d updates were skipped here, because the output was not read in time. The measurement was not affected.", n)
+	return i18n.Sprintf("%d updates were skipped here, because the output was not read in time. "+
+		"The measurement was not affected.", n)
 }
 
 // show calls a callback of Config, without waiting for it.

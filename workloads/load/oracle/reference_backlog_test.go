@@ -174,7 +174,8 @@ func (r *reference) checkCatchUp(phase node, s span, backlogOf func(*consumerGro
 	}
 
 	n := phase.child("catchUp")
-	mayBehind, mustBehind := where(may, func(c catchUp) bool { return c.mayBehind }), where(must, func(c catchUp) bool { return c.mustBehind })
+	mayBehind := where(may, func(c catchUp) bool { return c.mayBehind })
+	mustBehind := where(must, func(c catchUp) bool { return c.mustBehind })
 	if backlog == 0 || mayBehind == nil || (mustBehind == nil && !n.exists()) {
 		phase.within("transitMillis", took[0], took[1])
 		return
@@ -188,7 +189,9 @@ func (r *reference) checkCatchUp(phase node, s span, backlogOf func(*consumerGro
 		n.within("millis", took[0], took[1])
 	}
 
-	n.within("received", sum(mustBehind, func(c catchUp) int { return c.received[0] }), sum(mayBehind, func(c catchUp) int { return c.received[1] }))
+	n.within("received",
+		sum(mustBehind, func(c catchUp) int { return c.received[0] }),
+		sum(mayBehind, func(c catchUp) int { return c.received[1] }))
 	checkDrainRate(n, mayBehind, mustBehind)
 }
 
