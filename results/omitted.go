@@ -5,8 +5,11 @@ import "rmqbench/results/i18n"
 // Omitted returns how many successful messages are missing from the latencies of the operation, because their time was
 // negative or unknown. Delayed messages are not among them: the operation delivery has their times.
 func (o *Operation) Omitted() int64 {
-	if o.Name == OpSend { // NegativeTime counts up to three times for each message
+	switch o.Name {
+	case OpSend: // NegativeTime counts up to three times for each message
 		return max(0, min(o.NegativeTime, o.Count-o.Latency.Count))
+	case OpDelivery: // the ledger counts early messages
+		return 0
 	}
 	return o.NegativeTime + o.Untimed
 }
@@ -21,7 +24,7 @@ func (r *Run) ExplainNegativeTimes() (notes []i18n.Message) {
 			received += o.Count
 			negativeReceives += o.NegativeTime
 			skewMicros = max(skewMicros, o.ClockSkew)
-		default:
+		case o.Name == OpSend, o.Name == OpReply:
 			negativeSends += o.NegativeTime
 		}
 	}

@@ -2,6 +2,7 @@ package load
 
 import (
 	"cmp"
+	"context"
 	"time"
 
 	"rmqbench/results"
@@ -18,10 +19,13 @@ const (
 
 	// maxSpooled bounds the intervals that wait for the disk, and those that wait for the display.
 	maxSpooled = 120
+	// maxDisplayDelay is how long the display waits for an interval to be written, so that a run which is killed has normally
+	// saved what it has shown.
+	maxDisplayDelay = 500 * time.Millisecond
 )
 
 // output writes and shows the results of a run as they come. Its callers wait neither for the disk nor for the display,
-// and these do not wait for each other. A display that is too slow misses intervals. The files never do: the run ends
+// and neither of these can stall the other. A display that is too slow misses intervals. The files never do: the run ends
 // if the disk is too slow, or at its first error.
 type output struct {
 	sink       Sink // sink, progress and ledgerPath are optional; see Config
@@ -58,13 +62,21 @@ func (o *output) show(callback func()) {
 
 // addInterval passes an interval on to the disk and to the display.
 func (o *output) addInterval(s results.Snapshot, from, to time.Duration, l *ledger.Ledger) {
-	if isFull := o.disk.Add(func() { o.writeInterval(s, from, to, l) }); isFull {
+	writing, written := context.WithTimeout(context.Background(), maxDisplayDelay)
+	isFull := o.disk.Add(func() {
+		defer written()
+		o.writeInterval(s, from, to, l)
+	})
+	if isFull {
 		o.end.abort(i18n.Coded("results.diskTooSlow", "the run was stopped after %s because %d intervals of results are waiting "+
 			"for the disk: choose an --out on a faster disk", i18n.Tenths(to), maxSpooled))
 	}
 
 	if o.progress != nil {
-		o.show(func() { o.progress(s) })
+		o.show(func() {
+			<-writing.Done()
+			o.progress(s)
+		})
 	}
 }
 

@@ -43,7 +43,7 @@ func (r *reference) checkConsumerOnly() {
 	r.run.child("verdict").equal("status", "valid")
 	r.run.child("verdict").equal("result", map[bool]string{true: "PASS", false: "FAIL"}[received > 0 && r.run.child("ledger").count("corrupt") == 0])
 	if last := r.phases[len(r.phases)-1]; last.name == "drain" && r.target.admin != "none" && r.stop < r.planned[len(r.planned)-1].to {
-	hasUnread := func(c *consumerGroup) bool { return r.unread(c).low.at(r.stop-1) > 0 }
+		hasUnread := func(c *consumerGroup) bool { return r.unread(c).low.at(r.stop-1) > 0 }
 		r.run.require("finished", !some(r.consumers, hasUnread), "a drain that lasts while there is a backlog")
 	}
 	r.run.rejectUnchecked()
