@@ -165,7 +165,7 @@ func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 		t.AddIf(c.Millis < 0, phaseName(l, p), doc.Count(c.Backlog), after, doc.Count(c.Received), ratePerSecond(c.Rate), sent)
 	}
 	return doc.Section{ID: "catch-up", Title: l.Sprintf("Catching up"), Brief: true, Charts: []string{"backlog"}, Lead: []string{
-		l.Sprintf("The backlog counts the messages that were acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers needed for it. The drain rate counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain rate minus the send rate.")}}.With(t)
+		l.Sprintf("The backlog counts the messages that were acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers needed for it. The drain rate is that of the slowest group. It counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain rate minus the send rate.")}}.With(t)
 }
 
 // knowsPlanned reports whether o.Planned is known. It is not for a group whose filter only the broker can evaluate.
@@ -200,7 +200,7 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	if run.Ledger.RolledBack > 0 { // the ledger counts these apart from the acknowledged ones
 		sent.Head[slices.Index(sent.Head, l.Sprintf("Acked"))] = l.Sprintf("Acked or rolled back")
 	}
-	var negative, failures int64
+	var failures int64
 	for _, p := range run.Phases {
 		o := present.Operation(p, results.OpSend)
 		if o == nil {
@@ -217,7 +217,6 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 			addLatency(l, rec, &failed, o.Name, o.ErrorLatency, phaseName(l, p))
 		}
 		addErrorKinds(l, &kind, p, o)
-		negative += o.NegativeTime
 		failures += o.Latency.Failed
 	}
 	if len(sent.Rows) == 0 {
@@ -233,9 +232,6 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 		s.Lead = append(s.Lead, l.Sprintf("Messages with an error rank as slower than all others. A percentile that falls among them is shown as n/a."))
 	}
 	s.Caveats = warnClosedLoops(l, run.Phases)
-	if negative > 0 {
-		s.Caveats = append(s.Caveats, l.Sprintf("%s excluded from all latencies: the clock was set back.", l.Plural(negative, "negative duration")))
-	}
 	s.AddTables(sent, kind, intended, service, failed)
 	return s
 }

@@ -258,7 +258,9 @@ type Phase struct {
 	Brokers []Operation `json:"brokers,omitempty"`
 	// Backlog counts the deliveries that were acknowledged, due and not received when the phase began.
 	Backlog int64    `json:"backlog,omitempty"`
-	CatchUp *CatchUp `json:"catchUp,omitempty"` // when consumers began the phase with a backlog
+	CatchUp *CatchUp `json:"catchUp,omitempty"` // when a consumer group began the phase behind
+	// TransitMillis is how long the consumers needed for Backlog if it was only in transit, so that there is no CatchUp.
+	TransitMillis int64 `json:"transitMillis,omitempty"`
 }
 
 // Operations yields each operation of the run with its phase.
@@ -277,7 +279,7 @@ type CatchUp struct {
 	Backlog  int64 `json:"backlog"`  // acknowledged, due and not received, at the start of the phase
 	Millis   int64 `json:"millis"`   // until consumers had caught up; -1: not within the phase
 	Received int64 `json:"received"` // first deliveries meanwhile, to the groups that were behind
-	// Rate is Received per second of the time in which the groups with a backlog had members and were not paused.
+	// Rate is that of the slowest of these groups, per second of the time in which it had members and was not paused.
 	Rate float64 `json:"rate"`
 }
 
@@ -311,6 +313,9 @@ type Operation struct {
 	CompletedBytes int64  `json:"completedBytes,omitempty"` // of the bodies of Completed; see ByteRate
 	OneWay         int64  `json:"oneWay,omitempty"`         // the part of Planned sent one-way; in neither Count nor Errors
 	Untimed        int64  `json:"untimed,omitempty"`        // the part of Count from other applications; has no latency
+	// ClockSkew is the most by which a message seemed to be received before it was sent, in microseconds. The sender's clock
+	// is ahead by at least that much.
+	ClockSkew int64 `json:"clockSkew,omitempty"`
 
 	Priorities []Priority `json:"priorities,omitempty"` // of receive, in topics with priorities; ascending
 }

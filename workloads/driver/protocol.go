@@ -73,11 +73,16 @@ type Protocol interface {
 // to any member, and one that is not acknowledged comes again after ConsumerConfig.Invisible or DefaultInvisible.
 type Popper interface{ AlwaysPops() }
 
+// ConnectionCounter is a Driver whose clients have connections of their own.
+type ConnectionCounter interface {
+	// ConnectionsPerClient returns how many connections a producer or consumer keeps if its topic is on that many servers.
+	ConnectionsPerClient(servers int) int
+}
+
 // DefaultInvisible is the invisible time that proxies give to push consumers.
 const DefaultInvisible = time.Minute
 
 // PollTime is how long the receive of a Popper waits for messages. It is the minimum that proxies accept by default.
-// A receive may still take messages at the broker for that long after its member has left.
 const PollTime = 5 * time.Second
 
 // Explanation describes a kind of rejection, in one line per field.

@@ -162,8 +162,8 @@ func (c *Case) value(t workloads.Threshold) (v float64, text i18n.Message, ok bo
 	return v, FormatValue(t, v), ok
 }
 
-// backlogValue returns catchUp in microseconds (+Inf if the phase was too short) or drainRate. A phase that began
-// without a backlog caught up at once and meets any rate, unless the run had no delivery at all.
+// backlogValue returns catchUp in microseconds (+Inf if the phase was too short) or drainRate. Consumers that kept up
+// had nothing to drain, so they meet any rate, unless the run had no delivery at all.
 func (c *Case) backlogValue(t workloads.Threshold) (v float64, ok bool) {
 	i := slices.IndexFunc(c.Run.Phases, func(p results.Phase) bool { return p.Name == t.Phase })
 	if i < 0 || c.Run.Phases[i].CatchUp == nil && c.Run.Ledger.Received == 0 {
@@ -175,7 +175,7 @@ func (c *Case) backlogValue(t workloads.Threshold) (v float64, ok bool) {
 			return v, true
 		}
 	case t.Def().Better == results.Lower:
-		return 0, true
+		return float64(p.TransitMillis) * 1000, true
 	}
 	return math.Inf(1), true
 }
@@ -289,6 +289,8 @@ type Sum struct {
 	Bytes     int64 // of the bodies of Completed
 	// Offered is Planned if that is known from the schedule, and otherwise 0.
 	Offered int64
+	// Omitted counts the successes that are missing from Times, because their time was negative or unknown.
+	Omitted int64
 }
 
 // Value returns a metric by its name in thresholds. A percentile that falls among failed messages is +Inf,
@@ -330,6 +332,7 @@ func (s *Sum) Samples() int64 {
 func (s *Sum) add(o *results.Operation, metric string) {
 	s.Offered += o.Planned
 	s.Count += o.Count
+	s.Omitted += o.Omitted()
 	s.Completed += o.Completed
 	s.Bytes += o.CompletedBytes
 	if metric != "errorRate" {

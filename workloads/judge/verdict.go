@@ -33,7 +33,7 @@ type Evidence struct {
 	ClientErrors []ClientError
 
 	Generators []Generator // without those that have died
-	// GeneratorFaults say which resources of a generator's machine have run out.
+	// GeneratorFaults say that requests failed because a generator lacked files or ports. Such errors are not the target's.
 	GeneratorFaults []i18n.Message
 
 	// TargetNotes are about the target, and Notes about the run and what it could not see. Neither affects the result.

@@ -3,7 +3,6 @@ package load
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -69,7 +68,7 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 	for _, id := range cfg.EarlierRuns {
 		co.earlierRuns = append(co.earlierRuns, layout.Hash(id))
 	}
-	out := &output{sink: cfg.Out, progress: cfg.Progress, ledgerPath: cfg.Ledger, clock: c, end: co.end}
+	out := newOutput(cfg, c, co.end)
 	samplers := &samplers{
 		lag: newLagPoller(co.admin.lag, l), slaves: newReplicaPoller(co.admin.replication, c, replicaInterval(cfg.Plan, cfg.External)),
 		live: co.live, nodes: cfg.Nodes, nodeStates: cfg.NodeStates, target: cfg.Sampler,
@@ -90,9 +89,13 @@ func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator
 }
 
 func (co *coordinator) run(ctx context.Context) (m *judge.Measurement, err error) {
+	out := co.collector.out
+	defer out.display.Flush()
 	if co.cfg.ShowErrors != nil {
-		defer startErrorFeed(&co.collector.errors, co.protocol, co.cfg.ShowErrors)()
+		show := func(m i18n.Message) { out.show(func() { co.cfg.ShowErrors(m) }) }
+		defer startErrorFeed(&co.collector.errors, co.protocol, show)()
 	}
+
 	defer func() {
 		leftovers := co.removeCreated()
 		if m != nil {
@@ -111,7 +114,7 @@ func (co *coordinator) run(ctx context.Context) (m *judge.Measurement, err error
 			co.collector.awaitJournals() // the last errors of the clients may explain the failure
 		}
 		co.collector.close()
-		return nil, errors.Join(err, co.restorePopped())
+		return nil, err
 	}
 	var acting sync.WaitGroup
 	acting.Go(func() { co.runActions(ctx) })

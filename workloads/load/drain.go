@@ -160,7 +160,7 @@ func (co *coordinator) fetchFinalLag() (consumedAll []bool, failed error) {
 		isDone := err == nil && lag == 0
 
 		if co.seesGroups() && !co.plan.ConsumesOnly() {
-			settled, err := co.settleGroup(g, nil)
+			settled, err := co.settleGroup(g)
 			if err != nil {
 				co.log.Warn("reading what a group has not committed", "group", g.spec.Name, "error", err)
 			}

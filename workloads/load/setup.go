@@ -97,8 +97,8 @@ func (co *coordinator) setup(ctx context.Context) error {
 		}
 	}
 	for _, step := range []func(context.Context) error{
-		co.checkMembers, co.preflight, co.checkBrokers, co.announceTopology, co.confirmSending, co.checkBacklogs, co.skipToEnd,
-		co.findTopicEnds,
+		co.checkMembers, co.preflight, co.checkBrokers, co.checkFileLimits,
+		co.announceTopology, co.confirmSending, co.checkBacklogs, co.skipToEnd, co.findTopicEnds,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -246,7 +246,7 @@ func (co *coordinator) confirmSending(ctx context.Context) error {
 	if len(existing) == 0 || co.cfg.Confirm == nil {
 		return nil
 	}
-	if err := co.cfg.Confirm(ctx, slices.Sorted(maps.Keys(existing)), !co.seesGroups()); err != nil {
+	if err := co.cfg.Confirm(ctx, slices.Sorted(maps.Keys(existing))); err != nil {
 		return err
 	}
 	return co.checkMembers(ctx) // check again, because the user may have taken a long time

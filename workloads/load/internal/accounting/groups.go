@@ -23,8 +23,6 @@ type groupState struct {
 	steady        bool // see isSteady
 	members       int  // including members that are starting
 	pausedUntil   time.Duration
-	hadBacklog    bool         // in the previous round
-	received      int64        // deliveries up to the previous round
 	firstReplayAt atomic.Int64 // Unix nanoseconds of the first replay after a rewind, or 0
 }
 

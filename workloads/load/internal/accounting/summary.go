@@ -8,6 +8,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/judge"
 	"rmqbench/workloads/load/internal/layout"
@@ -30,7 +31,9 @@ func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *jud
 	for i := range a.timeline.Phases {
 		total := recorder.SumTallies(a.totals().Phase(i))
 		if all.Add(total); !aborted || a.timeline.From(i) < a.timeline.StoppedAt() || total.Used {
-			run.Phases, evidence.Backlogs = append(run.Phases, a.phaseResult(i, total)), append(evidence.Backlogs, a.backlogs.phases[i].behind)
+			phase := a.phaseResult(i, total)
+			run.Phases = append(run.Phases, phase)
+			evidence.Backlogs = append(evidence.Backlogs, a.backlogs.phases[i].waitedFor(&phase))
 		}
 	}
 	run.Generator.Lateness, run.Generator.Dropped = all.Hist[recorder.Lateness].Latency(0), all.Outcomes[driver.Dropped]
@@ -44,6 +47,13 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 		run.Generators = append(run.Generators, results.GeneratorShare{Index: i, Host: host})
 	}
 	for i, g := range a.generators {
+		if fault := g.fault; !fault.IsZero() {
+			if len(a.cfg.Hosts) > 0 {
+				fault = i18n.Coded("generator.fault", "generator %d (%s): %s", i, a.cfg.Hosts[i], fault)
+			}
+			evidence.GeneratorFaults = append(evidence.GeneratorFaults, fault)
+		}
+
 		if g.final == nil { // the generator has died
 			continue
 		}
@@ -64,11 +74,13 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 // phaseResult sums up phase i, whose tallies add up to total.
 func (a *Aggregator) phaseResult(i int, total *recorder.Tally) results.Phase {
 	from, to := a.timeline.Bounds(i)
-	p, inherited := &a.timeline.Phases[i], &a.backlogs.phases[i]
+	p := &a.timeline.Phases[i]
 	out := results.Phase{
 		Name: p.Name, StartMillis: from.Milliseconds(), EndMillis: to.Milliseconds(), Warmup: p.Warmup,
-		Closed: layout.HasClosedLoop(p, ""), Operations: []results.Operation{}, Backlog: inherited.backlog, CatchUp: inherited.catchUp,
+		Closed: layout.HasClosedLoop(p, ""), Operations: []results.Operation{},
 	}
+	a.backlogs.phases[i].describe(&out)
+
 	var planned int64
 	for _, n := range a.due.Phase(i) {
 		planned += n
@@ -176,7 +188,7 @@ func deliveryOperations(group string, t *recorder.Tally, prompt, delayed int64) 
 		Name: results.OpReceive, Group: group, Planned: t.Expected, Count: t.Received, Errors: map[string]int64{},
 		Completed: t.Completed.Received, CompletedBytes: t.Completed.ReceivedBytes, Bytes: t.ReceivedBytes, Untimed: t.Untimed,
 		Latency:      t.Hist[recorder.ReceiveLatency].Latency(prompt),
-		NegativeTime: t.Negative[recorder.ReceiveLatency],
+		NegativeTime: t.Negative[recorder.ReceiveLatency], ClockSkew: t.ClockSkew.Microseconds(),
 	}
 	for priority, h := range t.Hist[recorder.PriorityLatency:] {
 		if h.Count() > 0 {
