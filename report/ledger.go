@@ -104,7 +104,8 @@ func ledgerRows(l locale.Language) []ledgerRow {
 		{l.Sprintf("Not replayed"), "notReplayed", false, true, l.Sprintf("not delivered again after the group was rewound")},
 		{l.Sprintf("Early"), "early", false, true, l.Sprintf("delivered before they were due")},
 		{l.Sprintf("Visible"), "visible", false, true, l.Sprintf("rolled back, but received")},
-		{l.Sprintf("Corrupt"), "corrupt", true, true, l.Sprintf("the body is not what was sent")},
+		{l.Sprintf("Corrupt"), "corrupt", true, true, l.Sprintf("not as they were sent")},
+		{l.Sprintf("Misrouted"), results.KindMisrouted, false, true, l.Sprintf("delivered to a group that does not subscribe to them")},
 		{l.Sprintf("Foreign"), "foreign", true, true, l.Sprintf("not sent by this run")},
 	}
 }

@@ -143,15 +143,15 @@ const MaxViolations = 100
 
 // Kinds of violations.
 const (
-	KindLost         = "lost"
-	KindDuplicated   = "duplicated"
-	KindOutOfOrder   = "outOfOrder"
-	KindCorrupt      = "corrupt"
-	KindForeign      = "foreign"
-	KindUnsubscribed = "unsubscribed" // of this run, but the group did not subscribe to it; counted as foreign
-	KindVisible      = "visible"      // rolled back, and received nevertheless
-	KindEarly        = "early"        // received before it was due
-	KindNotReplayed  = "notReplayed"  // after the offset of a rewind, and not delivered again
+	KindLost        = "lost"
+	KindDuplicated  = "duplicated"
+	KindOutOfOrder  = "outOfOrder"
+	KindCorrupt     = "corrupt"
+	KindForeign     = "foreign"
+	KindMisrouted   = "misrouted"   // of this run, but the group did not subscribe to it
+	KindVisible     = "visible"     // rolled back, and received nevertheless
+	KindEarly       = "early"       // received before it was due
+	KindNotReplayed = "notReplayed" // after the offset of a rewind, and not delivered again
 )
 
 // add adds the counts of another run, for the whole run and for each consumer group.
@@ -199,8 +199,9 @@ type Ledger struct {
 	Lost       int64       `json:"lost"`       // acknowledged, but never received by a group that should have received it
 	Duplicated int64       `json:"duplicated"` // received again by the same group
 	OutOfOrder int64       `json:"outOfOrder"` // per key, where the workload asks for order
-	Corrupt    int64       `json:"corrupt"`    // body is not what was sent
+	Corrupt    int64       `json:"corrupt"`    // body, tag, keys, properties, priority or message group are not as sent
 	Foreign    int64       `json:"foreign"`    // not of this run
+	Misrouted  int64       `json:"misrouted"`  // of this run, but delivered to a group that does not subscribe to it
 	Violations []Violation `json:"violations"` // the first hundred of each kind
 
 	// Repeated deliveries that have a cause, and so are not duplicates.
@@ -313,7 +314,7 @@ func (l *Ledger) counts() map[string]int64 {
 		"retried": l.Retried, "replayed": l.Replayed, "redelivered": l.Redelivered, "notReplayed": l.NotReplayed,
 		"dead": l.Dead, "early": l.Early, "rolledBack": l.RolledBack, "visible": l.Visible,
 		"unknownReceived": l.UnknownReceived, "failedReceived": l.FailedReceived, "left": l.Left, "notReached": l.NotReached,
-		"resent": l.Resent, "copies": l.Copies, "unchecked": l.Unchecked,
+		"resent": l.Resent, "copies": l.Copies, "unchecked": l.Unchecked, "misrouted": l.Misrouted,
 	}
 }
 

@@ -24,6 +24,7 @@ var MetricTable = []MetricDef{
 	{"duplicated", "", Lower, "Messages duplicated", Gated | ByGroup, ofLedger},
 	{"outOfOrder", "", Lower, "Messages out of order", Gated | ByGroup, ofLedger},
 	{"corrupt", "", Lower, "Messages corrupt", Gated | NeedsConsumers, ofLedger},
+	{KindMisrouted, "", Lower, "Messages misrouted", NeedsConsumers, ofLedger},
 	{"failed", "", Lower, "Sends failed", Gated, ofLedger},
 	{"unknown", "", Lower, "Sends without a response", Gated, ofLedger},
 	{"acked", "", Neither, "Sends acknowledged", Volume, ofLedger},

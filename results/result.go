@@ -91,7 +91,9 @@ func (r *Run) UnknownThresholds() []Threshold {
 }
 
 // ViolationCounts names the counts of the ledger that are 0 if the target works correctly.
-var ViolationCounts = append([]string{KindLost, KindCorrupt, KindOutOfOrder, KindDuplicated, KindNotReplayed, KindEarly, KindVisible, KindGap},
+var ViolationCounts = append([]string{
+	KindLost, KindCorrupt, KindMisrouted, KindOutOfOrder, KindDuplicated, KindNotReplayed, KindEarly, KindVisible, KindGap,
+},
 	ConsistencyChecks...)
 
 // Violations returns the names, as for Ledger.Value, of the ledger's violation counts that are not zero. A violation

@@ -38,7 +38,7 @@ var addedLater = map[string][]string{
 	"GroupLedger": {"left", "notReached", "skippedOffsets", "backwardSteps"},
 	"Latency":     {"p95"},
 	"Ledger": {
-		"retried", "replayed", "redelivered", "notReplayed", "dead", "early", "rolledBack", "visible",
+		"retried", "replayed", "redelivered", "notReplayed", "dead", "early", "rolledBack", "visible", "misrouted",
 		"unknownReceived", "failedReceived", "left", "notReached", "offsetMismatches", "offsetsCompared",
 		"offsetConflicts", "disappeared", "skippedOffsets", "backwardSteps", "groups",
 	},

@@ -194,6 +194,7 @@ func (s *Snapshot) Anomalies() map[string]int64 {
 	all := map[string]int64{}
 	if l := &s.Ledger; s.HasConsumers() {
 		all["duplicated"], all["corrupt"], all["foreign"] = l.Duplicated, l.Corrupt, l.Foreign
+		all[KindMisrouted] = l.Misrouted
 		if s.Ordered {
 			all["outOfOrder"] = l.OutOfOrder
 		}

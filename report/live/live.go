@@ -335,8 +335,8 @@ func ledgerLine(s results.Snapshot, o tty.Options) string {
 	if s.Point.Ops[results.OpSend].OneWay > 0 { // their outcome is unknown by design
 		l.Unknown = 0
 	}
-	names := o.Lang.Headings("Duplicated", "Out of order", "Corrupt", "Foreign", "Unknown", "Visible", "Early")
-	for i, n := range []int64{l.Duplicated, l.OutOfOrder, l.Corrupt, l.Foreign, l.Unknown, l.Visible, l.Early} {
+	names := o.Lang.Headings("Duplicated", "Out of order", "Corrupt", "Misrouted", "Foreign", "Unknown", "Visible", "Early")
+	for i, n := range []int64{l.Duplicated, l.OutOfOrder, l.Corrupt, l.Misrouted, l.Foreign, l.Unknown, l.Visible, l.Early} {
 		if n > 0 {
 			wrong = append(wrong, o.Lang.Lower(names[i])+" "+locale.Count(n))
 		}

@@ -12,6 +12,7 @@ package driver
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"rmqbench/results/i18n"
@@ -99,6 +100,19 @@ func (l PropertyList) Lookup(name string) (value string, ok bool) {
 	}
 	return "", false
 }
+
+// PropertyMap implements Properties for the clients that keep properties in a map.
+type PropertyMap[V any] map[string]V
+
+// Lookup returns the value of a property, if that is a string.
+func (m PropertyMap[V]) Lookup(name string) (value string, ok bool) {
+	v, found := m[name]
+	value, isString := any(v).(string)
+	return value, found && isString
+}
+
+// BareName returns the name of a topic without its namespace.
+func BareName(topic string) string { return topic[strings.LastIndexByte(topic, '%')+1:] }
 
 // IdentityProperty is the user property that has the identity of a message whose body does not.
 const IdentityProperty = workloads.IdentityProperty
@@ -272,6 +286,8 @@ type Received struct {
 	Identity string    // the value of IdentityProperty, or ""
 	Attempt  int       // deliveries before this one, as the broker counts (reconsumeTimes)
 	Priority uint8     // as the message was delivered; 0 if it has none
+	// MessageGroup is the message group (sharding key) of a FIFO message, or "".
+	MessageGroup string
 	// Properties is valid only during the call. It may be nil if the message has no user properties.
 	Properties Properties
 	// Retry means that the message came through the group's retry topic, to which Broker, Queue and Offset then refer.

@@ -132,8 +132,9 @@ const (
 	fetchIrregular // the fetch skipped offsets or went backwards
 	fetchMoved
 	isCorrupt
-	isForeign // the message belongs to no subscription; isCorrupt or isUnsubscribed may say why
-	isUnsubscribed
+	isForeign // the message belongs to no subscription; isCorrupt or isMisrouted may say why
+	isMisrouted
+	wasSkipped // by a rewind; set by the ledger
 
 	isRetry = fromRetryTopic | reattempted
 )

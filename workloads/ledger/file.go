@@ -123,6 +123,11 @@ func (s *state) code(c coder) {
 		c.number(&q.Queue)
 		c.set(&q.Offsets)
 	})
+
+	if r, isReader := c.(*reader); isReader && len(r.b) == 0 { // older files end here
+		return
+	}
+	c.number(&s.misrouted)
 }
 
 func (v *subscriber) code(c coder) {

@@ -141,6 +141,7 @@ func (l *Ledger) applyRound(flush bool) {
 			e.recycle()
 		}
 	}
+	l.checkWaitingOrder(flush)
 	for i := 0; (l.abandoned || l.watermark == never) && i < len(l.accounts); i++ {
 		a := l.accounts[i]
 		if a.complete = !l.abandoned; l.senderOf(a).reportedUntil == never {
@@ -321,7 +322,7 @@ func (w *worker) applyReceipt(e *receipt) (done bool) {
 			e.flags = e.flags&^isCorrupt | isForeign
 		}
 	case v.subscriber.match != nil && v.filtered.Has(e.sequence):
-		e.flags |= isForeign | isUnsubscribed
+		e.flags |= isForeign | isMisrouted
 	}
 	switch ahead := e.at > w.holdAfter; {
 	case !e.flags.has(handlerFailed | isForeign):

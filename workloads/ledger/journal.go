@@ -170,17 +170,42 @@ func (j *Journal) RecordDelivery(sub int, r *driver.Received, at int64) (id payl
 	case len(j.producers) == 0:
 		j.recordDeliveryOfOthers(v, r, &id, err, at)
 		return id, true
-	case errors.Is(err, payload.ErrDamaged):
+	case j.isDamaged(r, err):
 		named, flags = &noIdentity, isForeign|isCorrupt
-	case errors.Is(err, payload.ErrNoIdentity) || id.Run != j.config.Run || id.Producer < 0 || id.Producer >= len(j.producers):
+	case errors.Is(err, payload.ErrNoIdentity) || id.Run != j.config.Run || id.Producer >= len(j.producers):
 		named = &noIdentity
-	case !v.filter.matches(r.Tag):
-		flags |= isUnsubscribed
-	case id.Sequence >= 0 && j.config.Producers[id.Producer].Topic == v.topic:
-		flags = isCorrupt.when(err != nil)
+	default:
+		flags = j.compareWithSend(v, r, &id, err)
 	}
 	j.addDelivery(v, r, named, flags, at)
 	return id, !flags.has(isForeign)
+}
+
+// isDamaged reports whether a message had an identity that can no longer be read. err is from payload.IdentityOf.
+func (j *Journal) isDamaged(r *driver.Received, err error) bool {
+	if errors.Is(err, payload.ErrNoIdentity) {
+		return payload.HasRemainsOf(j.config.Run, r.Body)
+	}
+	return errors.Is(err, payload.ErrDamaged)
+}
+
+// compareWithSend compares a delivery of this run with what was sent, and with the subscriber's topic and tags. err is
+// from payload.IdentityOf.
+func (j *Journal) compareWithSend(v *subscriber, r *driver.Received, id *payload.Identity, err error) receiptFlags {
+	p := &j.config.Producers[id.Producer]
+	if err == nil {
+		err = p.Origin.Verify(r, id)
+	}
+
+	switch {
+	case p.Topic != v.topic || errors.Is(err, payload.ErrWrongTopic):
+		return isForeign | isMisrouted
+	case err != nil: // its tag may not be the one that was sent
+		return isCorrupt
+	case !v.filter.matches(r.Tag):
+		return isForeign | isMisrouted
+	}
+	return 0
 }
 
 var noIdentity = payload.Identity{Producer: -1, Sequence: -1}

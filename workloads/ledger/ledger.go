@@ -26,6 +26,7 @@ import (
 
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 const (
@@ -93,6 +94,8 @@ type FirstDelivery struct {
 // Producer describes one producer instance.
 type Producer struct {
 	Topic string
+	// Origin is what deliveries are compared with, beyond their own checksums.
+	Origin payload.Origin
 	// Unordered exempts the producer's messages from the order check.
 	Unordered bool
 	// MessagesPerKey is the number of messages after which a key can be forgotten, or 0 if unknown. With 1

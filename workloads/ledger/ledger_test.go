@@ -262,8 +262,8 @@ func TestExpressions(t *testing.T) {
 	}
 	got := l.finish(consumedAll)
 	want := []results.GroupLedger{{Name: "open", Expected: -1, Received: 1, Duplicated: 1}, {Name: "known", Expected: 2, Received: 1, Lost: 1}}
-	if d := cmp.Diff(want, got.Groups); d != "" || got.Foreign != 1 {
-		t.Errorf("%d foreign, (-want +got):\n%s", got.Foreign, d)
+	if d := cmp.Diff(want, got.Groups); d != "" || got.Misrouted != 1 {
+		t.Errorf("%d misrouted, (-want +got):\n%s", got.Misrouted, d)
 	}
 }
 
@@ -412,11 +412,11 @@ func TestFindsPlantedAnomalies(t *testing.T) {
 		}
 	}
 	got := withoutConsistency(l.Finish([]bool{true}))
-	if len(got.Violations) != 6 {
+	if len(got.Violations) != 5 {
 		t.Errorf("named are %+v", got.Violations)
 	}
 	got.Violations, got.Groups = nil, nil
-	want := results.Ledger{Sent: 7, Acked: 4, Failed: 1, Unknown: 2, Received: 4, Lost: 1, Duplicated: 1, OutOfOrder: 2, Corrupt: 1, Foreign: 1, UnknownReceived: 1}
+	want := results.Ledger{Sent: 7, Acked: 4, Failed: 1, Unknown: 2, Received: 4, Lost: 1, Duplicated: 1, OutOfOrder: 1, Corrupt: 1, Foreign: 1, UnknownReceived: 1}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("ledger (-want +got):\n%s", diff)
 	}

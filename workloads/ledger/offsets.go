@@ -201,6 +201,9 @@ func (l *Ledger) compareOffsets(v *subscription, seq int64, acked, received loca
 		return
 	}
 	a := v.account
+	if acked != received && a.wasResent(seq) { // the acknowledgement names only the copy of the last attempt
+		return
+	}
 	if a.offsetsCompared++; acked != received && a.mismatched.Add(seq) {
 		out := violation(results.KindOffsetMismatch, v.subscriber.name, l.observation(a.producer, seq, received))
 		out.Earlier = l.observation(a.producer, seq, acked)

@@ -65,9 +65,8 @@ func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahea
 	duplicate := false
 	if first {
 		w.checkFirst(v, seq, e.location(), before)
-		if v.order != nil && !v.order.check(e, w.config.ClockUncertainty) {
-			v.outOfOrder++
-			w.reportViolation(results.KindOutOfOrder, e)
+		if v.order != nil {
+			w.checkOrder(v, q, e)
 		}
 	} else {
 		w.checkRepeat(v, seq, e.location(), before)
@@ -171,8 +170,8 @@ func (l *Ledger) recordForeign(q *queueState, e *receipt) {
 		l.checkFetch(q, e, false)
 	}
 	kind, count := results.KindForeign, &l.foreign
-	if e.flags.has(isUnsubscribed) {
-		kind = results.KindUnsubscribed
+	if e.flags.has(isMisrouted) {
+		kind, count = results.KindMisrouted, &l.misrouted
 	} else if e.flags.has(isCorrupt) {
 		kind, count = results.KindCorrupt, &l.corrupt
 	}
@@ -198,16 +197,18 @@ const maxKeys = 1 << 18
 
 // keyOrder checks that one subscriber receives a producer's messages in send order: per key or, without keys,
 // per queue. Only first deliveries count, so rebalances and missing messages do not affect it. A key is
-// forgotten after its last message.
+// forgotten after its last message. order.go says which messages have a place in the order.
 type keyOrder struct {
 	messagesPerKey int // 0: unknown
 	limit          int
 	young, old     map[uint64]lastOfKey
+	waiting        []receipt // first deliveries, in order, from the first one whose send has no result yet
 }
 
 // lastOfKey is the delivery with the highest sequence number of a key.
 type lastOfKey struct {
 	sequence, at int64
+	queue        uint64 // see tableKey
 	generator    int32
 	n            int32 // messages so far
 }
@@ -217,11 +218,13 @@ func newKeyOrder(perKey int) *keyOrder {
 }
 
 // check reports whether a message arrived in order. Deliveries to different generators within uncertainty of each
-// other always count as in order, because the clocks may differ by that much.
-func (o *keyOrder) check(e *receipt, uncertainty time.Duration) bool {
+// other always count as in order, because the clocks may differ by that much. A message without a place in the order
+// only counts towards the messages of its key.
+func (o *keyOrder) check(e *receipt, hasPlace bool, uncertainty time.Duration) bool {
+	queue := tableKey(e.place.Broker, e.place.Queue, false)
 	key := uint64(e.key)
 	if !e.flags.has(hasKey) {
-		key = tableKey(e.place.Broker, e.place.Queue, false)
+		key = queue
 	}
 	last, ok := o.young[key]
 	if !ok {
@@ -231,17 +234,22 @@ func (o *keyOrder) check(e *receipt, uncertainty time.Duration) bool {
 			last.sequence = -1
 		}
 	}
-	inOrder := e.sequence > last.sequence || e.generator != last.generator && e.at-last.at <= int64(uncertainty)
-	if last.n++; e.sequence > last.sequence {
-		last.sequence, last.at, last.generator = e.sequence, e.at, e.generator
+
+	// A key moves to another queue when the route changes, and the deliveries of two queues have no order.
+	follows := e.sequence > last.sequence || queue != last.queue
+	isSimultaneous := e.generator != last.generator && e.at-last.at <= int64(uncertainty)
+	if hasPlace && follows {
+		last = lastOfKey{sequence: e.sequence, at: e.at, queue: queue, generator: e.generator, n: last.n}
 	}
+
+	last.n++
 	if e.flags.has(hasKey) && int(last.n) == o.messagesPerKey {
 		delete(o.young, key)
 	} else {
 		o.young[key] = last
 		o.rotate()
 	}
-	return inOrder
+	return !hasPlace || follows || isSimultaneous
 }
 
 // rotate drops the older generation of keys when the young generation is full.

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/payload"
 )
@@ -238,7 +239,7 @@ func (l *Ledger) AwaitsRetrySince(group int, since time.Time) (awaits bool) {
 }
 
 // RecordDeadLetter records that a message is in the group's dead letter queue, so that the message does not count as
-// lost. It ignores messages that do not belong to this run.
+// lost. A dead letter that is not as it was sent counts as corrupt. Messages of other runs are ignored.
 func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
@@ -248,8 +249,16 @@ func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) {
 	}
 	for _, sub := range l.byGroup[group] {
 		v := l.subscriptionOf(id.Producer, sub)
-		if v != nil && v.dead.Add(id.Sequence) && v.pendingRetries.Has(id.Sequence) {
+		if v == nil || !v.dead.Add(id.Sequence) {
+			continue
+		}
+
+		if v.pendingRetries.Has(id.Sequence) {
 			v.account.pendingRetries--
+		}
+		if !l.config.Producers[id.Producer].Origin.VerifyDeadLetter(r) {
+			v.account.corrupt++
+			l.addViolation(v.subscriber.messageViolation(results.KindCorrupt, id.Producer, id.Sequence))
 		}
 	}
 }

@@ -474,7 +474,8 @@ func TestOrder(t *testing.T) {
 		keys     int // remembered at the end
 		in       []got
 	}{
-		"keys":           {Producer{Topic: "t"}, "*", 2, []got{{0, "a", 0, false}, {3, "a", 1, false}, {6, "b", 0, false}, {1, "a", 0, true}, {2, "a", 0, true}, {4, "a", 0, false}}},
+		"keys":           {Producer{Topic: "t"}, "*", 2, []got{{0, "a", 0, false}, {3, "a", 0, false}, {6, "b", 0, false}, {1, "a", 0, true}, {2, "a", 0, true}, {4, "a", 0, false}}},
+		"key moves":      {Producer{Topic: "t"}, "*", 1, []got{{0, "a", 0, false}, {3, "a", 1, false}, {1, "a", 0, false}}},
 		"gaps":           {Producer{Topic: "t"}, "*", 1, []got{{5, "a", 0, false}, {9, "a", 0, false}}},
 		"queues":         {Producer{Topic: "t"}, "*", 2, []got{{0, "", 0, false}, {3, "", 0, false}, {1, "", 1, false}, {2, "", 0, true}}},
 		"lives end":      {Producer{Topic: "t", MessagesPerKey: 3}, "*", 1, []got{{0, "a", 0, false}, {2, "a", 0, false}, {1, "a", 0, true}, {3, "b", 0, false}}},
@@ -482,6 +483,7 @@ func TestOrder(t *testing.T) {
 	} {
 		l := newDirect(Config{Run: 1, Producers: []Producer{c.producer}, Groups: []Group{{Name: "g", Topic: "t", Tags: c.tags}}, Ordered: true})
 		l.accounts[0].recordSend(0, 10)
+		l.accounts[0].acked.AddRange(0, 10)
 		for i, m := range c.in {
 			before, _ := l.Counts()
 			r := &driver.Received{Key: m.key, Tag: "x", Broker: "b", Queue: m.queue, Offset: int64(i)}
@@ -505,12 +507,12 @@ func TestKeysWithoutEndAreBounded(t *testing.T) {
 	o := newKeyOrder(0)
 	o.limit = limit
 	for seq := range int64(3 * limit) {
-		o.check(&receipt{flags: hasKey, key: seq, sequence: seq}, 0)
+		o.check(&receipt{flags: hasKey, key: seq, sequence: seq}, true, 0)
 	}
 	if n := len(o.young) + len(o.old); n > 2*limit {
 		t.Errorf("%d keys are remembered", n)
 	}
-	if o.check(&receipt{flags: hasKey, key: 3*limit - limit/2, sequence: 5}, 0) {
+	if o.check(&receipt{flags: hasKey, key: 3*limit - limit/2, sequence: 5}, true, 0) {
 		t.Error("a message out of order was not found")
 	}
 }

@@ -40,3 +40,6 @@ func (v *subscription) recordCopy(seq int64) bool {
 	a, i := v.account, v.copies.add(seq)
 	return i < len(a.resent) && a.resent[i].Has(seq)
 }
+
+// wasResent reports whether the client has sent a message more than once. That is known when the send has its result.
+func (a *account) wasResent(seq int64) bool { return len(a.resent) > 0 && a.resent[0].Has(seq) }

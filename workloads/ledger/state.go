@@ -29,6 +29,7 @@ type state struct {
 
 	foreign         int64 // not of this run
 	corrupt         int64 // messages with a damaged identity
+	misrouted       int64 // deliveries to a group that does not subscribe to the message
 	violations      []results.Violation
 	violationCounts kindCounts
 

@@ -60,6 +60,7 @@ func newSummarizer(s *state) *summarizer {
 	f := &summarizer{s: s, conflicts: map[topicQueue]*SequenceSet{}}
 	f.complete = !slices.ContainsFunc(s.accounts, func(a *account) bool { return !a.complete })
 	f.out.Foreign, f.out.Corrupt = s.foreign, s.corrupt
+	f.out.Misrouted = s.misrouted
 	f.out.Violations = append([]results.Violation{}, s.violations...)
 	for _, c := range s.conflicts {
 		f.conflicts[c.topicQueue] = new(SequenceSet)
@@ -366,6 +367,7 @@ func (l *Ledger) Progress() (results.Ledger, Pending) {
 	out.Lost = st.Deliveries
 	out.Foreign += l.foreign
 	out.Corrupt += l.corrupt
+	out.Misrouted += l.misrouted
 	return out, st
 }
 

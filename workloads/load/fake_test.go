@@ -160,8 +160,11 @@ func (t *target) take(p *fakeProducer, m *driver.Message) driver.Result {
 	offset := t.offset
 	t.offset++
 	stored := &driver.Received{
-		Topic: m.Topic, Tag: m.Tag, Key: m.Key, Broker: "broker-a", Queue: 3, Offset: offset,
-		Body: append([]byte{}, m.Body...),
+		Topic: m.Topic, Tag: m.Tag, Key: strings.Clone(m.Key), Broker: "broker-a", Queue: 3, Offset: offset,
+		Body: append([]byte{}, m.Body...), Priority: m.Priority, Properties: cloneProperties(m.Properties),
+	}
+	if m.FIFO {
+		stored.MessageGroup = stored.Key
 	}
 	t.deliverAs(what, m.Producer, stored)
 	t.mu.Unlock()
@@ -174,6 +177,13 @@ func (t *target) take(p *fakeProducer, m *driver.Message) driver.Result {
 		r.Outcome, r.Code = driver.FlushDiskTimeout, 10
 	}
 	return r
+}
+
+func cloneProperties(all []driver.Property) (out driver.PropertyList) {
+	for _, p := range all {
+		out = append(out, driver.Property{Name: p.Name, Value: strings.Clone(p.Value)})
+	}
+	return out
 }
 
 // deliverAs is called with t.mu held.

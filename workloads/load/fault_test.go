@@ -176,7 +176,7 @@ func (p *deletedPod) plant(m *driver.Message) anomaly {
 	if time.Now().Before(p.until) {
 		return unsent
 	}
-	p.stored = append(p.stored, &driver.Received{Body: slices.Clone(m.Body)})
+	p.stored = append(p.stored, &driver.Received{Topic: m.Topic, Body: slices.Clone(m.Body)})
 	return noAnomaly
 }
 

@@ -17,7 +17,6 @@ import (
 	"rmqbench/workloads/load/internal/accounting"
 	"rmqbench/workloads/load/internal/generator"
 	"rmqbench/workloads/load/internal/layout"
-	"rmqbench/workloads/payload"
 )
 
 // After a run with faults, outages or changes of the route, the run's topics are read back once, from the current masters. A
@@ -159,7 +158,7 @@ func (co *coordinator) readStored(ctx context.Context) ([]ledger.SequenceSet, er
 	found := make([]ledger.SequenceSet, co.layout.Producers()*len(co.generators))
 	var mu sync.Mutex
 	record := func(r *driver.Received) {
-		if id, err := payload.IdentityOf(r); err == nil && id.Run == co.layout.Run && id.Producer >= 0 && id.Producer < len(found) {
+		if id, intact := co.layout.Identify(r); intact && id.Producer < len(found) {
 			mu.Lock()
 			defer mu.Unlock()
 			found[id.Producer].Add(id.Sequence)

@@ -22,10 +22,12 @@ import (
 //	offset size
 //	     0    4  magic "RMQB"
 //	     4    8  run
-//	    12    4  producer
-//	    16    8  sequence
+//	    12    1  checksum of tag and keys; see Seal
+//	    13    3  producer
+//	    16    3  checksum of tag, keys, user properties and topic
+//	    19    5  sequence
 //	    24    8  intended time, Unix nanoseconds
-//	    32    1  flags: 1 for a message that must never be delivered
+//	    32    1  flags: 1 never to be delivered, 2 has a Seal, 4 has a message group, 8 has a priority (the high 4 bits)
 //	    33    1  phase of the plan
 //	    34    6  time that it is due, Unix milliseconds; 0 when it is not delayed
 //	    40    4  CRC-32C of the body after the identity
@@ -42,9 +44,16 @@ const (
 	offContent  = 40
 	offSum      = 44
 
-	flagHidden = 1 << 56
-	phaseShift = 48
-	dueMask    = 1<<phaseShift - 1
+	producerBits = 24
+	sequenceBits = 40
+
+	flagHidden    = 1 << 56
+	flagSealed    = 1 << 57
+	flagGroup     = 1 << 58
+	flagPriority  = 1 << 59
+	priorityShift = 60
+	phaseShift    = 48
+	dueMask       = 1<<phaseShift - 1
 )
 
 const identityMagic = "RMQB"
@@ -58,13 +67,15 @@ type Identity struct {
 	Phase    uint8 // index in the plan; another shard cannot tell it from Intended after an open-ended phase
 	Due      int64 // Unix milliseconds at which a delayed message is due; otherwise 0
 	Hidden   bool  // its transaction is rolled back: it must not be delivered
+	Seal     Seal
 }
 
-// Errors of ReadIdentity.
+// Errors of ReadIdentity, IdentityOf and Origin.Verify.
 var (
 	ErrNoIdentity = i18n.Errorf("body carries no identity")             // not a message of this tool
 	ErrDamaged    = i18n.Errorf("identity does not match its checksum") // a message of this tool, but not known which
 	ErrCorrupt    = i18n.Errorf("content does not match its checksum")  // the identity returned is valid
+	ErrWrongTopic = i18n.Errorf("the message was sent to another topic")
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -85,8 +96,12 @@ func Stamp(body []byte, id Identity) {
 	encodeHex(body[len(IdentityJSONPrefix):end], id, body[end:])
 }
 
-// stampItem is Stamp for a message of a Generator, which owns the memory of the identity property.
-func stampItem(body []byte, properties []driver.Property, id Identity) {
+// stampItem seals and stamps one message of m. It is for messages of a Generator, which owns the memory of the identity
+// property.
+func stampItem(m *driver.Message, item *driver.Item, id Identity) {
+	id.Seal = newSeal(m, item, id.Sequence)
+
+	body, properties := item.Body, item.Properties
 	if n := len(properties); n > 0 && properties[n-1].Name == driver.IdentityProperty {
 		value := properties[n-1].Value
 		encodeHex(unsafe.Slice(unsafe.StringData(value), len(value)), id, body)
@@ -109,24 +124,40 @@ func encodeHex(place []byte, id Identity, content []byte) {
 func encodeIdentity(raw []byte, id Identity, content []byte) {
 	copy(raw, identityMagic)
 	binary.BigEndian.PutUint64(raw[offRun:], id.Run)
-	binary.BigEndian.PutUint32(raw[offProducer:], uint32(id.Producer))
-	binary.BigEndian.PutUint64(raw[offSequence:], uint64(id.Sequence))
+	binary.BigEndian.PutUint32(raw[offProducer:], uint32(id.Seal.labels)<<producerBits|uint32(id.Producer)&(1<<producerBits-1))
+	binary.BigEndian.PutUint64(raw[offSequence:], uint64(id.Seal.all)<<sequenceBits|uint64(id.Sequence)&(1<<sequenceBits-1))
 	binary.BigEndian.PutUint64(raw[offIntended:], uint64(id.Intended))
 	due := uint64(id.Phase)<<phaseShift | uint64(id.Due)&dueMask
-	if id.Hidden {
-		due |= flagHidden
-	}
+	due |= flagIf(id.Hidden, flagHidden) | flagIf(id.Seal.isSet, flagSealed) | flagIf(id.Seal.hasGroup, flagGroup)
+	due |= flagIf(id.Seal.hasPriority, flagPriority) | uint64(id.Seal.priority)<<priorityShift
 	binary.BigEndian.PutUint64(raw[offDue:], due)
 	binary.BigEndian.PutUint32(raw[offContent:], crc32.Checksum(content, castagnoli))
 	binary.BigEndian.PutUint32(raw[offSum:], crc32.Checksum(raw[:offSum], castagnoli))
 }
 
-// IdentityOf is ReadIdentity for a message of any size.
-func IdentityOf(r *driver.Received) (Identity, error) {
-	if r.Identity == "" {
-		return ReadIdentity(r.Body)
+func flagIf(isSet bool, flag uint64) uint64 {
+	if isSet {
+		return flag
 	}
-	return decodeHex(unsafe.Slice(unsafe.StringData(r.Identity), len(r.Identity)), r.Body)
+	return 0
+}
+
+// IdentityOf is ReadIdentity for a message of any size. It also returns ErrCorrupt if the tag, the keys, the priority or
+// the message group are not as they were sent. Origin.Verify checks the rest.
+func IdentityOf(r *driver.Received) (id Identity, err error) {
+	if r.Identity == "" {
+		id, err = ReadIdentity(r.Body)
+	} else {
+		id, err = decodeHex(unsafe.Slice(unsafe.StringData(r.Identity), len(r.Identity)), r.Body)
+	}
+
+	switch {
+	case r.Identity != "" && errors.Is(err, ErrNoIdentity): // only this tool sets the property
+		return id, ErrDamaged
+	case err == nil && !id.Seal.matches(r, id.Sequence):
+		return id, ErrCorrupt
+	}
+	return id, err
 }
 
 // SentBy returns the identity of a message, and whether this run sent it. Its content may be corrupt.
@@ -163,12 +194,19 @@ func decodeIdentity(raw []byte, sum uint32, content []byte) (Identity, error) {
 		return Identity{}, ErrDamaged
 	}
 	due := binary.BigEndian.Uint64(raw[offDue:])
+	producer := binary.BigEndian.Uint32(raw[offProducer:])
+	sequence := binary.BigEndian.Uint64(raw[offSequence:])
 	id := Identity{
 		Run:      binary.BigEndian.Uint64(raw[offRun:]),
-		Producer: int(binary.BigEndian.Uint32(raw[offProducer:])),
-		Sequence: int64(binary.BigEndian.Uint64(raw[offSequence:])),
+		Producer: int(producer & (1<<producerBits - 1)),
+		Sequence: int64(sequence & (1<<sequenceBits - 1)),
 		Intended: int64(binary.BigEndian.Uint64(raw[offIntended:])),
 		Due:      int64(due & dueMask), Phase: uint8(due >> phaseShift), Hidden: due&flagHidden != 0,
+		Seal: Seal{
+			isSet: due&flagSealed != 0, hasGroup: due&flagGroup != 0,
+			hasPriority: due&flagPriority != 0, priority: uint8(due >> priorityShift),
+			labels: uint8(producer >> producerBits), all: uint32(sequence >> sequenceBits),
+		},
 	}
 	if crc32.Checksum(content, castagnoli) != binary.BigEndian.Uint32(raw[offContent:]) {
 		return id, ErrCorrupt
@@ -198,12 +236,12 @@ func StampMessage(m *driver.Message, run uint64, levels []time.Duration) {
 		id.Due = due.UnixMilli()
 	}
 	if len(m.Batch) == 0 {
-		stampItem(m.Body, m.Properties, id)
+		stampItem(m, &driver.Item{Tag: m.Tag, Key: m.Key, Body: m.Body, Properties: m.Properties}, id)
 		return
 	}
 	for i := range m.Batch {
 		id.Intended = m.Intended.UnixNano() - int64(m.Batch[i].Waited)
-		stampItem(m.Batch[i].Body, m.Batch[i].Properties, id)
+		stampItem(m, &m.Batch[i], id)
 		id.Sequence++
 	}
 }

@@ -30,7 +30,7 @@ func raw(body []byte) []byte {
 
 func TestIdentity(t *testing.T) {
 	t.Parallel()
-	id := Identity{Run: 0xfeedbeef12345678, Producer: 70_000, Sequence: 1 << 40, Intended: 1_800_000_000_123_456_789}
+	id := Identity{Run: 0xfeedbeef12345678, Producer: 70_000, Sequence: 1 << 39, Intended: 1_800_000_000_123_456_789}
 	for name, body := range bodies() {
 		b := body()
 		Stamp(b, id)

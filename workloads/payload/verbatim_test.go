@@ -45,7 +45,7 @@ func TestRecordsAreSentUnchanged(t *testing.T) {
 			len(m.Properties) != len(want.Properties)+1 || identity.Name != driver.IdentityProperty {
 			t.Fatalf("message %d is %+v", i, m)
 		}
-		received := &driver.Received{Body: m.Body, Identity: identity.Value}
+		received := &driver.Received{Tag: m.Tag, Key: m.Key, Body: m.Body, Identity: identity.Value}
 		if id, err := IdentityOf(received); err != nil || id.Run != 9 || id.Sequence != i {
 			t.Errorf("message %d has the identity %+v, %v", i, id, err)
 		}

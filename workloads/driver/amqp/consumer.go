@@ -97,6 +97,10 @@ func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.
 	r := driver.Received{
 		Topic: c.cfg.Topic, Tag: property(m, peer.TagProperty), Key: property(m, peer.KeyProperty), Broker: peer.Broker,
 		Offset: -1, Body: m.GetData(), Identity: property(m, driver.IdentityProperty),
+		Properties: driver.PropertyMap[any](m.ApplicationProperties),
+	}
+	if m.Properties != nil && m.Properties.GroupID != nil {
+		r.MessageGroup = *m.Properties.GroupID
 	}
 	if m.Header != nil {
 		r.Attempt, r.Priority = int(m.Header.DeliveryCount), m.Header.Priority

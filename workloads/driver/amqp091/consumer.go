@@ -207,6 +207,7 @@ func received(d *amqp.Delivery) *driver.Received {
 	r := &driver.Received{
 		Topic: d.Exchange, Tag: d.RoutingKey, Broker: peer.Broker, Offset: -1, Body: d.Body, Priority: d.Priority,
 		Key: header[string](d, peer.KeyProperty), Identity: header[string](d, driver.IdentityProperty),
+		Properties: driver.PropertyMap[any](d.Headers),
 	}
 	if offset, ok := d.Headers[streamOffset].(int64); ok {
 		r.Offset = offset

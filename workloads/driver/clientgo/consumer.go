@@ -18,6 +18,7 @@ import (
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/driver/rocketmq"
 )
 
 const (
@@ -253,6 +254,8 @@ func received(m *primitive.MessageExt) driver.Received {
 	r := driver.Received{
 		Topic: m.Topic, Tag: m.GetTags(), Key: m.GetKeys(), Offset: m.QueueOffset,
 		Stored: time.UnixMilli(m.StoreTimestamp), Body: m.Body, Identity: m.GetProperty(driver.IdentityProperty), Attempt: int(m.ReconsumeTimes),
+		Priority: rocketmq.ParsePriority(m.GetProperty(priorityProperty)), MessageGroup: m.GetProperty(shardingKeyProperty),
+		Properties: (*properties)(m),
 	}
 	if m.Queue != nil {
 		r.Broker, r.Queue = m.Queue.BrokerName, int32(m.Queue.QueueId)
@@ -262,6 +265,14 @@ func received(m *primitive.MessageExt) driver.Received {
 		r.Topic = topic
 	}
 	return r
+}
+
+// properties implements driver.Properties.
+type properties primitive.MessageExt
+
+func (p *properties) Lookup(name string) (string, bool) {
+	value := p.GetProperty(name)
+	return value, value != ""
 }
 
 // Close waits for running handlers and shuts the client down, which commits the offsets. It

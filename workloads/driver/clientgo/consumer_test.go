@@ -41,7 +41,13 @@ func TestReceived(t *testing.T) {
 				m.WithProperty(primitive.PropertyRetryTopic, "t")
 			}
 			c.want.Tag, c.want.Key, c.want.Offset, c.want.Stored = "tag", "key", 7, time.UnixMilli(5)
-			if d := cmp.Diff(c.want, received(m)); d != "" {
+			got := received(m)
+			if tag, _ := got.Properties.Lookup("TAGS"); tag != "tag" {
+				t.Errorf("the property TAGS is %q", tag)
+			}
+
+			got.Properties = nil
+			if d := cmp.Diff(c.want, got); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
 		})

@@ -22,6 +22,12 @@ const (
 	anyQueue = -2 // the client chooses one
 )
 
+// System properties for which the client has no constant.
+const (
+	shardingKeyProperty = "__SHARDINGKEY"
+	priorityProperty    = "_SYS_MSG_PRIORITY_"
+)
+
 // outgoing is a send in the client's types. The selector writes the chosen queue to queue, so that the queue of
 // a failed send is known as well.
 type outgoing struct {
@@ -48,7 +54,7 @@ func outgoingOf(m *driver.Message) outgoing {
 func (out *outgoing) single(m *driver.Message) *primitive.Message {
 	msg := out.message(m.Topic, &driver.Item{Tag: m.Tag, Key: m.Key, Body: m.Body, Properties: m.Properties})
 	if m.FIFO {
-		msg.WithProperty("__SHARDINGKEY", m.Key) // WithShardingKey sets another property, which proxies ignore
+		msg.WithProperty(shardingKeyProperty, m.Key) // WithShardingKey sets another property, which proxies ignore
 	}
 	if m.DelayLevel > 0 {
 		msg.WithDelayTimeLevel(int(m.DelayLevel))

@@ -145,9 +145,14 @@ func (c *consumer) handle(m *client.MessageView) bool {
 	r := driver.Received{
 		Topic: c.cfg.Topic, Offset: m.GetOffset(), Body: m.GetBody(), Attempt: int(max(0, m.GetDeliveryAttempt()-1)),
 		Identity: m.GetProperties()[driver.IdentityProperty], Priority: rocketmq.ParsePriority(m.GetProperties()[priorityProperty]),
+		Properties: driver.PropertyMap[string](m.GetProperties()),
 	}
 	if c.cfg.TopicCount > 0 {
 		r.Topic += m.GetTopic()[max(0, strings.LastIndexByte(m.GetTopic(), '-')):] // the name may lack the namespace
+	}
+	r.Topic = grpcapi.ReceivedTopic(r.Topic, m.GetTopic())
+	if group := m.GetMessageGroup(); group != nil {
+		r.MessageGroup = *group
 	}
 	if tag := m.GetTag(); tag != nil {
 		r.Tag = *tag

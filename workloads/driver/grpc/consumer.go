@@ -196,7 +196,7 @@ func (c *consumer) processJobs() {
 			}
 			if j.fill(&r, m); !j.process(&r, m) {
 				for _, m := range j.messages[i:] {
-					c.failed(driver.OpSendBack, j.from.session.Redeliver(c.ctx, j.from.Topic, m, 0))
+					j.redeliver(m, 0)
 				}
 				break
 			}
@@ -208,7 +208,9 @@ func (j *job) fill(r *driver.Received, m *v2.Message) {
 	system := m.GetSystemProperties()
 	broker, _, retry := grpcapi.ParseHandle(system.GetReceiptHandle())
 	*r = driver.Received{
-		Topic: j.p.topic, Tag: system.GetTag(), Key: strings.Join(system.GetKeys(), " "),
+		Topic: grpcapi.ReceivedTopic(j.p.topic, m.GetTopic().GetName()),
+		Tag:   system.GetTag(), Key: strings.Join(system.GetKeys(), " "),
+		MessageGroup: system.GetMessageGroup(), Properties: driver.PropertyMap[string](m.UserProperties),
 		Broker: cmp.Or(broker, j.from.Broker.Name), Queue: system.GetQueueId(), Offset: -1,
 		Stored: system.GetStoreTimestamp().AsTime(), Body: m.Body, Attempt: max(0, int(system.GetDeliveryAttempt())-1), Retry: retry,
 		Identity: m.UserProperties[driver.IdentityProperty], Priority: uint8(min(system.GetPriority(), math.MaxUint8)), Buffer: r.Buffer,
@@ -234,20 +236,58 @@ func (j *job) process(r *driver.Received, m *v2.Message) bool {
 		case errors.Is(err, driver.ErrDeclined):
 			return true
 		case r.Attempt+1 >= int(cmp.Or(policy.GetMaxAttempts(), math.MaxInt32)):
-			ctx, cancel := c.Context(c.ctx)
-			c.failed(driver.OpSendBack, grpcapi.Err(s.ForwardMessageToDeadLetterQueue(ctx, &v2.ForwardMessageToDeadLetterQueueRequest{
-				Group: c.Group, Topic: j.from.Topic, ReceiptHandle: system.GetReceiptHandle(), MessageId: system.GetMessageId(),
-				DeliveryAttempt: int32(r.Attempt + 1), MaxDeliveryAttempts: policy.GetMaxAttempts(),
-			})))
-			cancel()
+			j.forwardToDeadLetters(m, int32(r.Attempt+1), policy.GetMaxAttempts())
 			return true
 		case !s.Settings.GetSubscription().GetFifo():
-			c.failed(driver.OpSendBack, s.Redeliver(c.ctx, j.from.Topic, m, backoff(policy, r.Attempt)))
+			j.redeliver(m, backoff(policy, r.Attempt))
 			return true
 		case !driver.Sleep(c.open, backoff(policy, r.Attempt)):
 			return false
 		}
 	}
+}
+
+// forwardToDeadLetters moves a message to the dead letter queue, after its last attempt.
+func (j *job) forwardToDeadLetters(m *v2.Message, attempt, maxAttempts int32) {
+	c, system := j.p.c, m.GetSystemProperties()
+	j.sendBack(func(q *queue) error {
+		ctx, cancel := c.Context(c.ctx)
+		defer cancel()
+
+		return grpcapi.Err(q.session.ForwardMessageToDeadLetterQueue(ctx, &v2.ForwardMessageToDeadLetterQueueRequest{
+			Group: c.Group, Topic: q.Topic, ReceiptHandle: system.GetReceiptHandle(), MessageId: system.GetMessageId(),
+			DeliveryAttempt: attempt, MaxDeliveryAttempts: maxAttempts,
+		}))
+	})
+}
+
+// redeliver makes the broker deliver a message again after a delay.
+func (j *job) redeliver(m *v2.Message, delay time.Duration) {
+	c := j.p.c
+	j.sendBack(func(q *queue) error { return q.session.Redeliver(c.ctx, q.Topic, m, delay) })
+}
+
+// sendBack makes a request that returns a message to the broker. Like the official clients, it repeats the request in
+// the background until that succeeds or the receipt handle has expired. The message would otherwise stay invisible.
+func (j *job) sendBack(request func(*queue) error) {
+	p, from := j.p, j.from
+	isSettled := func() bool {
+		err := request(cmp.Or(p.queue.Load(), from))
+		p.c.failed(driver.OpSendBack, err)
+		return err == nil || grpcapi.CodeOf(err) == v2.Code_INVALID_RECEIPT_HANDLE
+	}
+	if isSettled() {
+		return
+	}
+
+	until := time.Now().Add(cmp.Or(p.c.cfg.Invisible, driver.DefaultInvisible))
+	p.c.acks.Go(func() {
+		for time.Now().Before(until) && driver.Sleep(p.c.ctx, retryDelay) {
+			if isSettled() {
+				return
+			}
+		}
+	})
 }
 
 // backoff returns the delay before the retry of a message that has failed this many times before.

@@ -147,6 +147,15 @@ func (p *Proxies) TopicOf(received *v2.Resource) *v2.Resource {
 	return p.Resource(name)
 }
 
+// ReceivedTopic returns driver.Received.Topic for a message that names a topic, and was received from the subscribed
+// one. A correct proxy names the same topic, perhaps without its namespace, or else a retry topic.
+func ReceivedTopic(subscribed, named string) string {
+	if strings.HasPrefix(named, "%RETRY%") || driver.BareName(named) == driver.BareName(subscribed) {
+		return subscribed
+	}
+	return named
+}
+
 // ParseHandle returns the broker and queue of a received message, and whether it came through the group's retry topic.
 // They are words of its receipt handle (Java: ReceiptHandle). For other formats it returns "" and -1.
 func ParseHandle(handle string) (broker string, queue int32, retry bool) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"unsafe"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -135,6 +136,7 @@ func (c *consumer) poll(ctx context.Context) {
 func receive(r *kgo.Record) driver.Received {
 	m := driver.Received{
 		Topic: r.Topic, Key: string(r.Key), Broker: peer.Broker, Queue: r.Partition, Offset: r.Offset, Stored: r.Timestamp, Body: r.Value,
+		Properties: (*headers)(&r.Headers),
 	}
 	for _, h := range r.Headers {
 		switch h.Key {
@@ -145,6 +147,18 @@ func receive(r *kgo.Record) driver.Received {
 		}
 	}
 	return m
+}
+
+// headers implements driver.Properties.
+type headers []kgo.RecordHeader
+
+func (h *headers) Lookup(name string) (string, bool) {
+	for _, header := range *h {
+		if header.Key == name {
+			return unsafe.String(unsafe.SliceData(header.Value), len(header.Value)), true
+		}
+	}
+	return "", false
 }
 
 func (c *consumer) selects(t *task) bool {

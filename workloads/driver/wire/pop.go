@@ -195,7 +195,10 @@ func (b *popBatch) begin() bool { return time.Now().Before(b.expires) }
 func (b *popBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr string) {
 	m = &b.msgs[i]
 	fillReceived(r, m, b.p.broker)
-	r.Topic, r.Retry = b.p.topic, b.info[i].Retry != protocol.PopNormal
+	r.Retry = b.info[i].Retry != protocol.PopNormal
+	if r.Retry {
+		r.Topic = b.p.topic
+	}
 	r.Fetched = b.expires.Add(-b.p.c.cfg.Invisible)
 	return m, *b.p.addr.Load()
 }
@@ -210,19 +213,58 @@ func (b *popBatch) end(i int, failed error) {
 	cfg := &p.c.cfg
 	if failed != nil && m.ReconsumeTimes < int32(cfg.MaxReconsume) {
 		wait := popRetryDelays[min(int(m.ReconsumeTimes), len(popRetryDelays)-1)]
-		p.reportResult(protocol.CodeChangeMessageInvisibleTime, info.ChangeInvisibleTimeHeader(p.topic, cfg.Group, wait))
+		b.reportResult(protocol.CodeChangeMessageInvisibleTime, info.ChangeInvisibleTimeHeader(p.topic, cfg.Group, wait))
 		return
 	}
-	if failed != nil {
-		if err := p.c.sendBack(*p.addr.Load(), p.broker, m, info.Topic(p.topic, cfg.Group), -1); err != nil {
-			p.c.nameServers.reportError(driver.OpSendBack, err)
-			return // it is redelivered when its invisible time is over
-		}
+	if failed != nil && !p.sendToDeadLetters(m, info) {
+		return // it is redelivered when its invisible time is over
 	}
-	p.reportResult(protocol.CodeAckMessage, info.AckHeader(p.topic, cfg.Group))
+	b.reportResult(protocol.CodeAckMessage, info.AckHeader(p.topic, cfg.Group))
 }
 
-// reportResult reports the result of a message without waiting. If the request is lost, the message is redelivered.
-func (p *popper) reportResult(code protocol.RequestCode, header protocol.Header) {
-	p.c.invokeAsync(driver.OpAck, *p.addr.Load(), protocol.NewRequest(code, header))
+// sendToDeadLetters moves a message to the dead letter queue, and reports whether that succeeded.
+func (p *popper) sendToDeadLetters(m *protocol.Message, info *protocol.PopInfo) bool {
+	for range sendBackTries {
+		err := p.c.sendBack(*p.addr.Load(), p.broker, m, info.Topic(p.topic, p.c.cfg.Group), -1)
+		if err == nil {
+			return true
+		}
+
+		p.c.nameServers.reportError(driver.OpSendBack, err)
+		if !driver.Sleep(p.ctx, sendBackPause) {
+			break
+		}
+	}
+	return false
+}
+
+// reportResult reports the result of a message without waiting. It repeats a request that fails until the invisible
+// time is over, because the broker would deliver the message again.
+func (b *popBatch) reportResult(code protocol.RequestCode, header protocol.Header) {
+	p := b.p
+	done := func(resp *protocol.Command, err error) {
+		if err == nil {
+			err = responseError(resp)
+		}
+		p.c.nameServers.reportError(driver.OpAck, err)
+		if err == nil || !isRepeatable(code, err) {
+			return
+		}
+
+		time.AfterFunc(sendBackPause, func() {
+			if p.c.ctx.Err() == nil && time.Now().Before(b.expires) {
+				b.reportResult(code, header)
+			}
+		})
+	}
+
+	if err := p.c.client.GoTimeout(*p.addr.Load(), protocol.NewRequest(code, header), requestTimeout, done); err != nil {
+		done(nil, err)
+	}
+}
+
+// isRepeatable reports whether a failed result may be sent again. A change of the invisible time that got no response
+// may have succeeded, and each change causes one delivery.
+func isRepeatable(code protocol.RequestCode, err error) bool {
+	return code == protocol.CodeAckMessage || protocol.IsResponseError(err) || outcomeOf(err) == driver.Unsent
 }

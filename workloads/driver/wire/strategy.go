@@ -239,6 +239,8 @@ func fillReceived(r *driver.Received, m *protocol.Message, broker string) {
 	}
 	r.Tag, _ = protocol.Property(m.Properties, protocol.PropTags)
 	r.Key, _ = protocol.Property(m.Properties, protocol.PropKeys)
+	r.MessageGroup, _ = protocol.Property(m.Properties, protocol.PropShardingKey)
+	r.Properties = (*encodedProperties)(&m.Properties)
 	r.Identity, _ = protocol.Property(m.Properties, driver.IdentityProperty)
 	priority, _ := protocol.Property(m.Properties, protocol.PropPriority)
 	r.Priority = rocketmq.ParsePriority(priority)
@@ -247,4 +249,11 @@ func fillReceived(r *driver.Received, m *protocol.Message, broker string) {
 			r.Topic = origin
 		}
 	}
+}
+
+// encodedProperties implements driver.Properties on the properties of a protocol.Message.
+type encodedProperties string
+
+func (p *encodedProperties) Lookup(name string) (string, bool) {
+	return protocol.Property(string(*p), name)
 }

@@ -137,7 +137,7 @@ func (s *subscriber) dispatch() {
 func (e *entry) received() *driver.Received {
 	r := &driver.Received{
 		Topic: e.queue.topic, Broker: e.queue.broker, Queue: int32(e.queue.queue), Offset: int64(e.offset),
-		Stored: epoch.Add(e.stored), Body: e.body, Identity: e.identity,
+		Stored: epoch.Add(e.stored), Body: e.body, Identity: e.identity, Properties: e.properties,
 	}
 	if m := e.message; m != nil {
 		r.Tag, r.Key, r.Priority = m.tag, m.key, uint8(m.priority)

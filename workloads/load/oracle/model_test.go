@@ -42,11 +42,12 @@ type entry struct {
 }
 
 type content struct {
-	message  *message // nil for a foreign one
-	id       uint64
-	body     []byte
-	identity string
-	reply    func() // completes a request
+	message    *message // nil for a foreign one
+	id         uint64
+	body       []byte
+	identity   string
+	properties driver.PropertyList
+	reply      func() // completes a request
 }
 
 func now() time.Duration { return time.Since(epoch) }
@@ -253,6 +254,9 @@ func (p *producer) Send(m *driver.Message) {
 		p.log.messages = append(p.log.messages, logged)
 		s.contents = append(s.contents,
 			&content{message: logged, id: s.id + uint64(i), body: bytes.Clone(item.Body), identity: property(item.Properties, driver.IdentityProperty)})
+		for _, one := range item.Properties {
+			s.contents[i].properties = append(s.contents[i].properties, driver.Property{Name: one.Name, Value: strings.Clone(one.Value)})
+		}
 	}
 	if p.closed {
 		p.report(s, driver.Result{Outcome: driver.Unsent, Offset: -1})

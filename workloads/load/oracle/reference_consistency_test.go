@@ -32,6 +32,9 @@ func (r *reference) checkMismatches(n node) {
 		return r.isFirst(d) && d.attempt == 0 && r.isAcked(d.message) && d.ackedAt != nil
 	})
 	must := where(may, func(d receipt) bool {
+		if d.resent != never && d.place != *d.ackedAt {
+			return false
+		}
 		return d.consumers.filter != "opaque" && !some(r.byClaim[d.claim], func(o receipt) bool { return o.attempt == 0 && o.place != d.place })
 	})
 	mismatches := func(compared []receipt) int {
@@ -57,14 +60,21 @@ func (r *reference) canReadBack() bool {
 
 func (r *reference) checkKeyOrder(n node, c *consumerGroup, firsts []receipt) {
 	n.equal("unordered", !some(r.producers, func(p *producerGroup) bool { return p.topic == c.topic && p.kind == "ordered" }))
-	overtaken := func(by time.Duration) int {
-		return count(firsts, func(d receipt) bool {
-			return d.group.kind == "ordered" && some(firsts, func(o receipt) bool {
-				return o.at+by <= d.at && o.sequence > d.sequence && o.producer == d.producer && o.key == d.key && o.subscriber == d.subscriber
+
+	// A broker promises order only for what it has acknowledged at the first attempt, and only within a queue.
+	may := where(firsts, func(d receipt) bool {
+		return d.group.kind == "ordered" && r.isAcked(d.message) && d.resent == never && d.attempt == 0
+	})
+	must := where(may, func(d receipt) bool { return !r.passedOver[c.name][d.place] })
+	overtaken := func(placed []receipt, by time.Duration) int {
+		return count(placed, func(d receipt) bool {
+			return some(placed, func(o receipt) bool {
+				isRelated := o.producer == d.producer && o.key == d.key && o.subscriber == d.subscriber && o.place.at(0) == d.place.at(0)
+				return isRelated && o.at+by <= d.at && o.sequence > d.sequence
 			})
 		})
 	}
-	n.within("outOfOrder", overtaken(1), overtaken(0)) // after a pause, all handlers continue at the same time
+	n.within("outOfOrder", overtaken(must, 1), overtaken(may, 0)) // after a pause, all handlers continue at the same time
 }
 
 // checkFetchOrder checks the skipped offsets and backward steps of a group, given its deliveries without the retries.

@@ -39,6 +39,7 @@ func (r *reference) checkLedger() {
 		return r.isAcked(m) && !some(r.consumers, func(c *consumerGroup) bool { return c.selects(m) || c.filter == "opaque" && c.topic == m.group.topic })
 	}))
 	n.equal("corrupt", count(r.receipts, func(d receipt) bool { return d.corrupt }))
+	n.equal("misrouted", count(r.receipts, func(d receipt) bool { return d.message != nil && !d.consumers.selects(d.message) }))
 	n.equal("foreign", count(r.receipts, func(d receipt) bool { return d.message == nil }))
 	n.equal("early", count(r.receipts, func(d receipt) bool { return r.isFirst(d) && d.at < d.due && r.knowsDueTimes() }))
 	for _, c := range r.consumers {

@@ -115,7 +115,9 @@ func (m *member) handleGuarded(r *driver.Received) error {
 		m.lingerOnce.Do(func() { time.Sleep(m.layout.PollLinger()) })
 		return driver.ErrDeclined
 	case own && m.tags != nil && !slices.Contains(m.tags, r.Tag):
-		return nil
+		if _, intact := m.layout.Identify(r); intact { // otherwise it may have been sent with one of the group's tags
+			return nil
+		}
 	}
 	return m.handle(r)
 }

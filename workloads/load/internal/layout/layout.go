@@ -33,12 +33,15 @@ type Layout struct {
 	Run         uint64               // the hash of RunID, which every message of the run carries
 	Topics      map[string]*TopicSet // by their names in the plan
 	DelayLevels []time.Duration      // indexed by level
+
+	origins []*payload.Origin // by the producer's number in one generator
 }
 
 // New returns the layout of a run.
 func New(cfg Config) *Layout {
 	l := &Layout{Config: cfg, Run: Hash(cfg.RunID), DelayLevels: payload.DelayLevels(cfg.Broker["messageDelayLevel"])}
 	l.Topics = l.newTopicSets()
+	l.origins = l.newOrigins()
 	return l
 }
 

@@ -6,6 +6,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/payload"
 )
 
 // LedgerConfig describes the run to the ledger and to the generators' journals. The caller adds the callbacks.
@@ -24,6 +25,30 @@ func (l *Layout) Producers() (n int) {
 	return n
 }
 
+func (l *Layout) newOrigins() (all []*payload.Origin) {
+	for g := range l.Plan.Producers {
+		p := &l.Plan.Producers[g]
+		topics := l.Topics[p.Topic]
+		origin := payload.NewOrigin(p, topics.Name, topics.Count)
+		for range max(1, p.Count) {
+			all = append(all, &origin)
+		}
+	}
+	return all
+}
+
+// Identify returns the identity of a message, and whether the message is intact: sent by this run, as it was sent, and
+// in the topic to which it was sent. The producer of an intact message is one of the run's.
+func (l *Layout) Identify(r *driver.Received) (id payload.Identity, intact bool) {
+	id, err := payload.IdentityOf(r)
+	if err != nil || id.Run != l.Run || id.Producer >= len(l.origins)*max(1, l.Generators) {
+		return id, false
+	}
+
+	err = l.origins[id.Producer%len(l.origins)].Verify(r, &id)
+	return id, err == nil
+}
+
 // ledgerProducers lists the producer instances of all generators, generator by generator. If some producer groups
 // are ordered, only these groups are checked for order.
 func (l *Layout) ledgerProducers() []ledger.Producer {
@@ -33,6 +58,7 @@ func (l *Layout) ledgerProducers() []ledger.Producer {
 		for g := range l.Plan.Producers {
 			p := &l.Plan.Producers[g]
 			one := ledger.Producer{Topic: p.Topic, Unordered: ordered && !p.Ordered}
+			one.Origin = *l.origins[len(all)%len(l.origins)]
 			one.MessagesPerKey, one.Steps = messagesPerKey(p)
 			for range max(1, p.Count) {
 				all = append(all, one)
