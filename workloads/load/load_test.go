@@ -361,7 +361,7 @@ func TestTagsAndGroups(t *testing.T) {
 			t.Errorf("receive: planned %d, count %d; paid %d", receive.Planned, receive.Count, paid)
 		}
 		for _, v := range r.Ledger.Violations {
-			if v.Sequence == 500 && (v.Kind != results.KindUnsubscribed || v.Group != "paid") {
+			if v.Sequence == 500 && (v.Kind != results.KindMisrouted || v.Group != "paid") {
 				t.Errorf("violation %+v", v)
 			}
 		}

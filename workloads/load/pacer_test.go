@@ -3,6 +3,7 @@ package load
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -41,6 +42,7 @@ func (p copyingProducer) Send(m *driver.Message) {
 	p.c.mu.Unlock()
 	own := *m
 	own.Body, own.Token = slices.Clone(m.Body), m
+	own.Key = strings.Clone(m.Key)
 	p.Producer.Send(&own)
 }
 

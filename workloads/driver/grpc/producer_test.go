@@ -68,7 +68,10 @@ func (f *fakeProxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 		if err != nil {
 			return err
 		}
-		c.Status, c.GetSettings().GetPublishing().MaxBodySize = statusOK, 1<<20
+		c.Status = statusOK
+		if publishing := c.GetSettings().GetPublishing(); publishing != nil {
+			publishing.MaxBodySize = 1 << 20
+		}
 		s.Send(c)
 	}
 }

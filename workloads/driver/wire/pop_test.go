@@ -63,3 +63,26 @@ func TestPoppedMessagesExpire(t *testing.T) {
 		}
 	})
 }
+
+func TestFailedAckIsRepeated(t *testing.T) {
+	t.Parallel()
+	f := newFakeCluster(t)
+	f.addTopic("orders", 1)
+	f.override(func(r *remoting.Request) bool {
+		switch r.Code {
+		case protocol.CodePopMessage:
+			r.Ignore()
+		case protocol.CodeAckMessage:
+			r.Error(protocol.RespSystemError, "failed")
+		default:
+			return false
+		}
+		return true
+	})
+	c := joinAs(t, f, driver.ConsumerConfig{Mode: driver.Pop, Threads: 1, Handle: (&transcript{}).take})
+
+	b := &popBatch{p: &popper{c: c}, expires: time.Now().Add(time.Hour)}
+	b.p.addr.Store(&f.addr)
+	b.reportResult(protocol.CodeAckMessage, new(protocol.PopInfo).AckHeader("orders", "g"))
+	waitFor(t, "a second ack", func() bool { return f.count(protocol.CodeAckMessage) > 1 })
+}

@@ -77,7 +77,7 @@ var defects = []defect{
 	{"duplicate-excused", "every repeated offset counts as redelivered", inLedger + "receive.go",
 		"v.duplicated++", "if ACTIVE && before { q.redelivered++; return true }; §"},
 	{"order-unchecked", "messages are never out of order", inLedger + "receive.go",
-		"inOrder := e.sequence > last.sequence", "§ || ACTIVE"},
+		"follows := e.sequence > last.sequence", "§ || ACTIVE"},
 	{"dead-generator-tallies", "a generator that dies takes its last interval with it", inLoad + "collector.go",
 		"request.Tallies || c.generators.isRemote()", "§ && !ACTIVE"},
 	{"window-accumulates", "a threshold's window includes the earlier ones", inAccounting + "window.go",
