@@ -105,7 +105,8 @@ func ledgerRows(l locale.Language) []ledgerRow {
 		{l.Sprintf("Early"), "early", false, true, l.Sprintf("delivered before they were due")},
 		{l.Sprintf("Visible"), "visible", false, true, l.Sprintf("rolled back, but received")},
 		{l.Sprintf("Corrupt"), "corrupt", true, true, l.Sprintf("not as they were sent")},
-		{l.Sprintf("Misrouted"), results.KindMisrouted, false, true, l.Sprintf("delivered to a group that does not subscribe to them")},
+		{l.Sprintf("Misrouted"), results.KindMisrouted, false, true,
+			l.Sprintf("delivered to a group that does not subscribe to them")},
 		{l.Sprintf("Foreign"), "foreign", true, true, l.Sprintf("not sent by this run")},
 	}
 }

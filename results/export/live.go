@@ -116,8 +116,9 @@ var (
 	descDropped  = desc("messages_dropped_total", "Messages that were never given to the driver.", "outcome")
 	descRejected = desc("messages_refused_total",
 		"Sends that brokers rejected, by response code and kind of remark.", "code", "kind")
-	descReceived            = desc("messages_received_total", "First deliveries, over all consumer groups.")
-	descAnomalies           = desc("messages_wrong_total", "Messages duplicated, out of order, corrupt, misrouted or foreign.", "kind")
+	descReceived  = desc("messages_received_total", "First deliveries, over all consumer groups.")
+	descAnomalies = desc("messages_wrong_total",
+		"Messages duplicated, out of order, corrupt, misrouted or foreign.", "kind")
 	descOutstanding         = desc("messages_outstanding", "Acknowledged and not yet received: on their way, or lost.")
 	descLag                 = desc("consumer_lag_messages", "Messages that a consumer group is behind; absent while unknown.", "group")
 	descBacklog             = desc("backlog_messages", "Acknowledged, due and not yet received at the end of the interval.")

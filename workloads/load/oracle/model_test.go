@@ -255,7 +255,8 @@ func (p *producer) Send(m *driver.Message) {
 		s.contents = append(s.contents,
 			&content{message: logged, id: s.id + uint64(i), body: bytes.Clone(item.Body), identity: property(item.Properties, driver.IdentityProperty)})
 		for _, one := range item.Properties {
-			s.contents[i].properties = append(s.contents[i].properties, driver.Property{Name: one.Name, Value: strings.Clone(one.Value)})
+			one.Value = strings.Clone(one.Value)
+			s.contents[i].properties = append(s.contents[i].properties, one)
 		}
 	}
 	if p.closed {

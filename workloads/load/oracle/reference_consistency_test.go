@@ -69,8 +69,8 @@ func (r *reference) checkKeyOrder(n node, c *consumerGroup, firsts []receipt) {
 	overtaken := func(placed []receipt, by time.Duration) int {
 		return count(placed, func(d receipt) bool {
 			return some(placed, func(o receipt) bool {
-				isRelated := o.producer == d.producer && o.key == d.key && o.subscriber == d.subscriber && o.place.at(0) == d.place.at(0)
-				return isRelated && o.at+by <= d.at && o.sequence > d.sequence
+				isSameKey := o.producer == d.producer && o.key == d.key && o.subscriber == d.subscriber
+				return isSameKey && o.place.at(0) == d.place.at(0) && o.at+by <= d.at && o.sequence > d.sequence
 			})
 		})
 	}
