@@ -171,7 +171,7 @@ func ledgerLines(rec *results.Record, o tty.Options) []string {
 		parts = append(parts, ledgerCount(l, "unchecked", locale.Count(unchecked)))
 	}
 	sends := strings.Join(counts("sent", "acked", "failed", "unknown", "rolledBack"), " · ")
-	deliveries := strings.Join(append(parts, counts("lost", "duplicated", "foreign")...), " · ")
+	deliveries := strings.Join(append(parts, counts("lost", "duplicated", "misrouted", "foreign")...), " · ")
 	lines := []string{l.Sprintf("Ledger: %s", strings.TrimPrefix(sends+" · "+deliveries, " · "))}
 	second := l.Sprintf("Deliveries: %s", deliveries)
 	copied := len(sum.Groups) > 1 || known && sum.Groups[0].Expected > sum.Sent
