@@ -53,3 +53,9 @@ func TestFailedSendBackIsRepeated(t *testing.T) {
 		}
 	}
 }
+
+func (*fakeProxy) NotifyClientTermination(
+	context.Context, *v2.NotifyClientTerminationRequest,
+) (*v2.NotifyClientTerminationResponse, error) {
+	return &v2.NotifyClientTerminationResponse{Status: statusOK}, nil
+}
