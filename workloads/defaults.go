@@ -12,7 +12,7 @@ const DefaultErrorRate = 0.01
 
 // defaultCounts lists the counts that a default check limits to 0.
 var defaultCounts = slices.Concat(
-	[]string{results.KindLost, results.KindCorrupt, results.KindVisible, results.KindEarly, results.MetricUnrecovered},
+	[]string{results.KindLost, results.KindCorrupt, results.KindMisrouted, results.KindVisible, results.KindEarly, results.MetricUnrecovered},
 	results.ConsistencyChecks,
 	[]string{results.MetricFailedEvents},
 )

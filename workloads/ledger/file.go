@@ -124,6 +124,8 @@ func (s *state) code(c coder) {
 		c.number(&q.Queue)
 		c.set(&q.Offsets)
 	})
+
+	c.number(&s.misrouted)
 }
 
 func (v *subscriber) code(c coder) {

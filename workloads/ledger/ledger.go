@@ -27,6 +27,7 @@ import (
 
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/payload"
 )
 
 const (
@@ -96,6 +97,8 @@ type Producer struct {
 	Topic string
 	// Transactional means that the producer sends half messages.
 	Transactional bool
+	// Origin is what deliveries are compared with, beyond their own checksums.
+	Origin payload.Origin
 	// Unordered exempts the producer's messages from the order check.
 	Unordered bool
 	// MessagesPerKey is the number of messages after which a key can be forgotten, or 0 if unknown. With 1

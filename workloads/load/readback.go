@@ -226,7 +226,7 @@ func (co *coordinator) findTopicEnds(ctx context.Context) error {
 	return nil
 }
 
-// readStored returns the intact messages of the run that are in its topics. After an error, it returns those that it has
+// readStored returns the messages of the run that are in its topics. After an error, it returns those that it has
 // found.
 func (co *coordinator) readStored(ctx context.Context) (*ledger.ReadBack, error) {
 	if co.end.isAborted() {
@@ -236,7 +236,8 @@ func (co *coordinator) readStored(ctx context.Context) (*ledger.ReadBack, error)
 		return nil, errNoTopicReader
 	}
 	if total, _ := co.collector.ledger.Progress(); total.Acked >= longReadBack {
-		co.cfg.Notice(i18n.Sprintf("reading %s messages back, to check that none is lost", i18n.Count(total.Acked)))
+		notice := i18n.Sprintf("reading %s messages back, to check that none is lost", i18n.Count(total.Acked))
+		co.collector.out.show(func() { co.cfg.Notice(notice) })
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -338,6 +339,7 @@ func newTopicScan(l *layout.Layout, limit rate.Limit, cancel func()) *topicScan 
 	s := &topicScan{layout: l, limiter: rate.NewLimiter(limit, minReadBackRate), next: topicOffsets{}}
 	s.stalled = time.AfterFunc(l.ScaleTimeout(readStallTimeout), cancel)
 	s.read.Found = make([]ledger.SequenceSet, producers)
+	s.read.Altered = make([]ledger.SequenceSet, producers)
 	for range producers {
 		s.latest = append(s.latest, map[string]int64{})
 	}
@@ -350,15 +352,18 @@ func (s *topicScan) add(ctx context.Context, topic string, m *driver.Received) {
 	_ = s.limiter.WaitN(ctx, min(len(m.Body)+messageOverhead, s.limiter.Burst()))
 	s.stalled.Reset(s.layout.ScaleTimeout(readStallTimeout))
 
-	id, err := payload.IdentityOf(m)
-	intact := err == nil && id.Run == s.layout.Run && id.Producer >= 0 && id.Producer < len(s.latest)
+	id, err := s.layout.Identify(m)
+	isAltered := errors.Is(err, payload.ErrCorrupt)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if next := s.next[topic]; next != nil {
 		next[driver.Queue{Broker: m.Broker, ID: m.Queue}] = m.Offset + 1
 	}
-	if intact {
+	if isAltered {
+		s.read.Altered[id.Producer].Add(id.Sequence)
+	}
+	if err == nil || isAltered {
 		s.read.Found[id.Producer].Add(id.Sequence)
 		s.latest[id.Producer][m.Broker] = max(s.latest[id.Producer][m.Broker], id.Sequence)
 	}
