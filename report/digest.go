@@ -149,7 +149,8 @@ func ledgerLines(rec *results.Record, o tty.Options) []string {
 	l, sum := o.Lang, &rec.Run.Ledger
 	counts := func(names ...string) (parts []string) {
 		for _, name := range names {
-			if n, _ := sum.Value("", name); n > 0 || name == "lost" || name == "acked" && !rec.Recovered {
+			showsZero := (name == "lost" && canLoseMessages(rec)) || (name == "acked" && !rec.Recovered)
+			if n, _ := sum.Value("", name); n > 0 || showsZero {
 				parts = append(parts, ledgerCount(l, name, ledgerCell(l, rec, "", name).Text))
 			}
 		}
@@ -172,7 +173,10 @@ func ledgerLines(rec *results.Record, o tty.Options) []string {
 	}
 	sends := strings.Join(counts("sent", "acked", "failed", "unknown", "rolledBack"), " · ")
 	deliveries := strings.Join(append(parts, counts("lost", "duplicated", "foreign")...), " · ")
-	lines := []string{l.Sprintf("Ledger: %s", strings.TrimPrefix(sends+" · "+deliveries, " · "))}
+	lines := []string{l.Sprintf("Ledger: %s", strings.Trim(sends+" · "+deliveries, " ·"))}
+	if deliveries == "" {
+		return tty.Wrap(lines[0], o.Columns())
+	}
 	second := l.Sprintf("Deliveries: %s", deliveries)
 	copied := len(sum.Groups) > 1 || known && sum.Groups[0].Expected > sum.Sent
 	if len(sum.Groups) > 1 { // each group gets its own copy, so more can be received than was sent
@@ -190,14 +194,14 @@ func ledgerLines(rec *results.Record, o tty.Options) []string {
 }
 
 // SeriesSummary is Summary for the repeated runs of one workload: at least one, of the planned number. Its verdict
-// is that of the worst run, or INCOMPLETE if runs are missing. Its conclusion is that of the median run.
+// is that of the worst run, but at best INCOMPLETE if runs are missing. Its conclusion is that of the median run.
 func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ...string) string {
 	l, worst := o.Lang, WorstRun(recs)
 	lead := Conclusions(worst, l)[0]
 	runs := &doc.Table{TextColumns: 2, Head: append(l.Headings("Run", "Verdict"), lead.Headlines[0].Label, l.Sprintf("Lost"))}
 	var conclusions []Conclusion
 	var reasons []i18n.Message
-	passed, missed, notPassed := 0, map[string]int{}, map[string]int{}
+	passed := 0
 	for _, rec := range recs {
 		value, all := locale.None, Conclusions(rec, l)
 		if i := slices.IndexFunc(all, func(a Conclusion) bool { return a.Question == lead.Question }); i >= 0 {
@@ -205,14 +209,6 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 		}
 		if rec.Run.Result() == results.ResultPass {
 			passed++
-		}
-		for _, t := range rec.Run.Thresholds {
-			if !t.Passed {
-				notPassed[t.Expression]++
-			}
-		}
-		for _, t := range rec.Run.MissedThresholds() {
-			missed[t.Expression]++
 		}
 		reasons = append(reasons, rec.Run.Verdict.Messages()...)
 		runs.AddIf(VerdictOf(&rec.Run, l).Style != results.Valid, locale.Clean(filepath.Base(rec.Dir)), rec.Run.Result(),
@@ -223,7 +219,10 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 	if v.Style != results.Valid {
 		v.Sentence = l.Sprintf("%s Run %s: %s", v.Sentence, locale.Clean(filepath.Base(worst.Dir)), VerdictOf(&worst.Run, l).Sentence)
 	}
-	if len(recs) < planned {
+	if v.Result == results.ResultPass && worst.Run.Verdict.SendsOnly && len(recs) == planned && v.Style == results.Valid {
+		v.Sentence = l.Paragraph(present.SendsOnly(l), v.Sentence)
+	}
+	if len(recs) < planned && results.ResultIncomplete.WorseThan(v.Result) {
 		v.Result, v.Style = results.ResultIncomplete, doc.StatusWarning
 	}
 	d := newDigest(&worst.Run, v, o)
@@ -232,17 +231,16 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 	median.Note = l.Sprintf("median run; from %s to %s", conclusions[0].Headlines[0].Value, conclusions[len(conclusions)-1].Headlines[0].Value)
 	d.Headlines([]Headline{median}, 1)
 	thresholds := doc.NewThresholds(l)
-	for _, t := range worst.Run.Thresholds {
-		switch n := notPassed[t.Expression]; {
-		case missed[t.Expression] > 0:
-			t.Passed, t.Open = false, t.Open && !t.Default
-			thresholds.AddThreshold(l, t, l.Sprintf("in %d of %d runs", missed[t.Expression], len(recs)))
-		case v.Result != results.ResultPass && v.Result != results.ResultFail, worst.Run.AbortedByThreshold():
-		case n > 0:
-			t.Passed, t.Open = false, true
-			thresholds.AddThresholdAs(l, l.Sprintf("– not checked"), false, t, l.Sprintf("in %d of %d runs", n, len(recs)))
+	for _, t := range present.SumThresholds(recs) {
+		switch {
+		case t.Failures > 0:
+			thresholds.AddThreshold(l, t.Threshold, true, l.Sprintf("in %d of %d runs", t.Failures, len(recs)))
+		case v.Result.IsRepeatable():
+		case !t.Passed:
+			isValid := t.Result() == results.ResultInconclusive
+			thresholds.AddThreshold(l, t.Threshold, isValid, l.Sprintf("in %d of %d runs", t.Runs-t.Passes, len(recs)))
 		default:
-			thresholds.AddThreshold(l, t, "")
+			thresholds.AddThreshold(l, t.Threshold, true, "")
 		}
 	}
 	d.Thresholds(thresholds)
@@ -256,8 +254,13 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 
 // WorstRun returns the first of the runs with the worst result, or else with the most kinds of violations.
 func WorstRun(recs []*results.Record) *results.Record {
-	order := []results.Result{results.ResultPass, results.ResultInvalid, results.ResultFail, results.ResultIncomplete}
 	return slices.MaxFunc(recs, func(a, b *results.Record) int {
-		return cmp.Or(slices.Index(order, a.Run.Result())-slices.Index(order, b.Run.Result()), len(a.Run.Violations())-len(b.Run.Violations()))
+		switch {
+		case a.Run.Result().WorseThan(b.Run.Result()):
+			return 1
+		case b.Run.Result().WorseThan(a.Run.Result()):
+			return -1
+		}
+		return len(a.Run.Violations()) - len(b.Run.Violations())
 	})
 }

@@ -111,7 +111,7 @@ func newDocument(g runReport) *doc.Document {
 	if rec.Recovered && v.Thresholds == nil {
 		v.Summary = l.Sprintf("The thresholds were not evaluated: the run did not finish.")
 	}
-	if strings.HasPrefix(v.Sentence, v.Summary) {
+	if strings.Contains(v.Sentence, v.Summary) {
 		v.Summary = ""
 	}
 	v.Add(thresholdsSection(l, v.Thresholds), phasesSection(l, rec), outagesSection(l, run), faultsSection(l, run), eventsSection(l, run),

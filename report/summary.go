@@ -11,46 +11,29 @@ import (
 	"rmqbench/results"
 )
 
-// thresholdTable returns the results of the thresholds. In a run that did not finish, a threshold can fail but
-// not pass.
+// thresholdTable returns the results of the thresholds, and a sentence about all of them.
 func thresholdTable(l locale.Language, run *results.Run) (t *doc.Table, sentence string, failed bool) {
-	all, early := run.Thresholds, run.Verdict.Status == results.Incomplete
+	all := present.Thresholds(run)
 	if len(all) == 0 {
 		return nil, l.Sprintf("The workload sets no thresholds."), false
 	}
+
 	t = doc.NewThresholds(l)
-	bad, skipped := len(run.MissedThresholds()), 0
 	for _, th := range all {
-		switch detail := present.Measured(l, th); {
-		case th.IsSkipped():
-			t.AddThreshold(l, th, detail)
-			skipped++
-		case th.Passed && early:
-			t.AddThresholdAs(l, l.Sprintf("– passing so far"), false, th, detail)
-		case th.Passed || run.IsConclusive(th):
-			t.AddThreshold(l, th, detail)
-		case early && th.Open:
-			t.AddThresholdAs(l, l.Sprintf("– not checked"), false, th, detail)
-		case early:
-			t.AddThresholdAs(l, l.Sprintf("– failing so far"), false, th, detail)
-		default:
-			t.AddThresholdAs(l, l.Sprintf("? missed"), true, th, detail)
-		}
+		t.AddThreshold(l, th, run.Verdict.Status == results.Valid, present.Measured(l, th))
 	}
-	switch {
-	case run.AbortedByThreshold():
-		return t, l.Sprintf("A threshold failed and stopped the run: these results cover what was measured until then."), true
-	case bad > 0 && len(all) == 1:
-		return t, l.Sprintf("The threshold failed."), true
-	case bad > 0:
-		return t, l.Sprintf("%d of %s failed.", bad, l.Plural(int64(len(all)), "threshold")), true
-	case early:
+
+	switch run.Result() {
+	case results.ResultFail:
+		return t, describeFailures(l, run), true
+	case results.ResultIncomplete:
 		return t, l.Sprintf("The thresholds were not evaluated, because the run did not finish."), false
-	case run.Verdict.Status == results.Invalid:
-		return t, l.Sprintf("An invalid run neither passes nor fails its thresholds."), false
-	case skipped > 0:
-		return t, l.Sprintf("%s passed; %d could not be checked.", l.Plural(int64(len(all)-skipped), "threshold"), skipped), false
-	case len(all) == 1:
+	case results.ResultInvalid:
+		return t, l.Sprintf("An invalid run proves none of its thresholds."), false
+	case results.ResultInconclusive:
+		return t, describeUnknowns(l, run), false
+	}
+	if len(all) == 1 {
 		return t, l.Sprintf("The threshold passed."), false
 	}
 	return t, l.Sprintf("All %d thresholds passed.", len(all)), false
@@ -105,7 +88,16 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 
 // headlines returns the conclusion about the run's leading question, and its lost messages.
 func headlines(l locale.Language, rec *results.Record) []doc.Headline {
-	return append(Conclusions(rec, l)[0].Headlines, lostHeadline(l, rec))
+	all := Conclusions(rec, l)[0].Headlines
+	if !canLoseMessages(rec) {
+		return all
+	}
+	return append(all, lostHeadline(l, rec))
+}
+
+// canLoseMessages reports whether the check for lost messages, or for gaps, applies to a run.
+func canLoseMessages(rec *results.Record) bool {
+	return rec.Run.Ledger.ConsumesOnly || coverage(rec, "", results.KindLost) != results.NotChecked
 }
 
 // sendHeadlines describes the sends o of a phase, which may be nil.
@@ -154,12 +146,6 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("the ledger was lost with the generator")}
 	case rec.Recovered:
 		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("the ledger was last saved some time before the generator was killed")}
-	case !rec.Run.HasConsumers():
-		return doc.Headline{Label: label, Value: l.Sprintf("not checked"), Note: l.Sprintf("the workload has no consumer group")}
-	case sum.Sent == 0:
-		return doc.Headline{Label: label, Value: l.Sprintf("not checked"), Note: l.Sprintf("nothing was sent")}
-	case rec.Run.Coverage("", "lost") == results.NotChecked:
-		return doc.Headline{Label: label, Value: l.Sprintf("not checked"), Note: l.Sprintf("no acknowledged message was meant for a consumer group")}
 	case len(sum.Groups) > 0 && !slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { return g.Expected >= 0 }):
 		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("only the broker can evaluate the SQL filters of the consumer groups")}
 	case sum.Left > 0 && sum.Lost == 0:

@@ -1,11 +1,14 @@
 package report
 
 import (
+	"slices"
 	"strings"
 
 	"rmqbench/report/internal/doc"
+	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 )
 
 // Verdict is the result of a run as every format shows it.
@@ -27,8 +30,13 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 			v.Style, v.Mark = doc.StatusWarning, "!"
 			v.Sentence = l.Paragraph(v.Sentence, l.Sprintf("It is not known whether messages were lost."))
 		}
+		if run.Verdict.SendsOnly {
+			v.Sentence = l.Paragraph(present.SendsOnly(l), v.Sentence)
+		}
 	case results.ResultFail:
 		v.Style, v.Mark = results.Invalid, "✗"
+	case results.ResultInconclusive:
+		v.Mark = "?"
 	case results.ResultInvalid:
 		v.Mark, v.Sentence = "!", l.Sprintf("The measurement itself failed: do not rely on these results.")
 	default:
@@ -41,6 +49,35 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 		}
 	}
 	return v
+}
+
+// describeFailures names the refuted checks of a run, and whose fault each is.
+func describeFailures(l locale.Language, run *results.Run) string {
+	blame := func(t results.Threshold) string { return present.Blame(l, t) }
+	var sentences []string
+	for _, same := range present.Group(run.MissedThresholds(), blame) {
+		sentences = append(sentences, l.Sprintf("%s failed (%s).", listThresholds(l, same), blame(same[0])))
+	}
+
+	if run.AbortedByThreshold() {
+		sentences = append(sentences, l.Sprintf("The run was stopped early: these results cover what was measured until then."))
+	}
+	return l.Paragraph(sentences...)
+}
+
+// describeUnknowns names the checks that a run could not prove, and the step that would settle the first of them.
+func describeUnknowns(l locale.Language, run *results.Run) string {
+	unknown := run.UnknownThresholds()
+	sentences := []string{l.Sprintf("Not proven: %s.", listThresholds(l, unknown))}
+
+	if i := slices.IndexFunc(unknown, func(t results.Threshold) bool { return !t.Advice.IsZero() }); i >= 0 {
+		sentences = append(sentences, l.Sentences([]i18n.Message{unknown[i].Advice})...)
+	}
+	return l.Paragraph(sentences...)
+}
+
+func listThresholds(l locale.Language, all []results.Threshold) string {
+	return present.AbridgedList(l, present.Map(all, func(t results.Threshold) string { return locale.Clean(t.Expression) }))
 }
 
 // violationCounts returns each of the run's violations with its count: "lost 12".

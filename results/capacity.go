@@ -58,6 +58,34 @@ type Capacity struct {
 	Plan        *CapacityPlan    `json:"plan,omitempty"`
 	NoPlan      i18n.Message     `json:"noPlan,omitzero"`  // why there is no Plan although a rate was found
 	Interrupted []InterruptedRun `json:"broken,omitempty"` // runs that did not become steps
+
+	// Violation describes the first check that any run of the search refuted by losing or damaging messages.
+	Violation i18n.Message `json:"violation,omitzero"`
+	SendsOnly bool         `json:"sendsOnly,omitempty"` // as in Verdict
+}
+
+// Verdict returns the verdict on the search as a whole. Steps that miss their rate are how a search finds its result,
+// so they fail it only if no rate is left, or by a Violation.
+func (c *Capacity) Verdict() Result {
+	if !c.Violation.IsZero() {
+		return ResultFail
+	}
+
+	switch c.Result.End {
+	case "found", "max", "unmeasurable":
+		return ResultPass
+	case "none":
+		return ResultFail
+	case "blind", "short":
+		worst := ResultInconclusive
+		for _, s := range c.Steps {
+			if s.Rate == c.Result.Unmeasurable && s.Outcome == "invalid" {
+				worst = Worst(worst, ResultInvalid, s.Verdict)
+			}
+		}
+		return worst
+	}
+	return ResultIncomplete
 }
 
 // CapacityLatency is the latency that a threshold is about.
@@ -109,11 +137,14 @@ type CapacityStep struct {
 	Rate    float64 `json:"rate"`   // offered in Phase
 	Length  float64 `json:"length"` // relative to the workload as written
 	Hold    bool    `json:"hold"`
-	Outcome string  `json:"outcome"`        // met, missed, invalid or short
+	Outcome string  `json:"outcome"`        // met, missed, inconclusive, invalid or short
 	Need    float64 `json:"need,omitempty"` // the length that a short step should have had
 	Reason  string  `json:"reason"`         // a sentence; not set for the outcome met
 
 	ReasonCode *i18n.Message `json:"reasonCode,omitempty"`
+
+	Verdict   Result `json:"verdict,omitempty"`   // of the run
+	Violation bool   `json:"violation,omitempty"` // messages were lost or damaged, which no repetition outweighs
 
 	Achieved   float64            `json:"achieved"`            // throughput of sends in Phase
 	Latency    Latency            `json:"latency"`             // of sends in Phase, from the intended time

@@ -75,6 +75,7 @@ func Pool(recs []*Record) (*Record, error) {
 		}
 		lateness.Merge(r.Histogram(LogLateness, nil))
 	}
+	out.Run.Verdict = pooledVerdict(recs)
 	out.Run.Generator.Lateness = LatencyOf(lateness)
 	for i := range out.Run.Phases {
 		p := &out.Run.Phases[i]
@@ -141,10 +142,29 @@ func (r *Record) pool(other *Record) error {
 	}
 	r.Points = append(r.Points, other.Points...) // for the greatest lag
 	r.Recovered = r.Recovered || other.Recovered
-	if other.Run.Verdict.Status.WorseThan(r.Run.Verdict.Status) {
-		r.Run.Verdict = other.Run.Verdict
-	}
 	return nil
+}
+
+// pooledVerdict returns the verdict of the run with the worst result. Its status is the worst of any run, because the
+// pooled metrics include those of all runs.
+func pooledVerdict(recs []*Record) Verdict {
+	worst := &recs[0].Run
+	leastValid := worst.Verdict
+	for _, r := range recs {
+		if r.Run.Result().WorseThan(worst.Result()) {
+			worst = &r.Run
+		}
+		if r.Run.Verdict.Status.WorseThan(leastValid.Status) {
+			leastValid = r.Run.Verdict
+		}
+	}
+
+	verdict := worst.Verdict
+	if leastValid.Status.WorseThan(verdict.Status) {
+		verdict = leastValid // its reasons explain the status
+	}
+	verdict.Result = worst.Result()
+	return verdict
 }
 
 // sumOf returns the phase that accumulates all phases with the name of p. The first call for a name adds an empty

@@ -27,6 +27,9 @@ func (r Result) WorseThan(other Result) bool {
 	return slices.Index(resultOrder, r) > slices.Index(resultOrder, other)
 }
 
+// IsRepeatable reports whether a run with this result says nothing about the target, so that another run may take its place.
+func (r Result) IsRepeatable() bool { return r == ResultInvalid || r == ResultIncomplete }
+
 // Worst returns the verdict on several runs together, or PASS for none.
 func Worst(all ...Result) Result {
 	worst := ResultPass

@@ -2,7 +2,6 @@ package results
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"rmqbench/results/i18n"
@@ -214,32 +213,14 @@ func (t Threshold) State() State {
 	return Refuted
 }
 
-// IsSkipped reports whether t is a default check that the run could not evaluate completely. Such a check neither
-// passes nor fails.
-func (t Threshold) IsSkipped() bool { return t.Default && t.Open }
-
 // Miss returns the threshold's expression together with the measured value that failed.
 func (t Threshold) Miss() i18n.Message {
 	return i18n.Coded("threshold.missed", "%s (it was %s)", t.Expression, t.Message())
 }
 
-// IsLedgerCount reports whether a threshold is about a count of the ledger that stays correct even if the generator is
-// late, such as lost messages. The counts of sent and received messages do not qualify.
-func (t Threshold) IsLedgerCount() bool {
-	subject := strings.FieldsFunc(t.Expression, func(r rune) bool { return strings.ContainsRune(" <>=!", r) })
-	if len(subject) == 0 {
-		return false
-	}
-	metric := subject[0][strings.LastIndexByte(subject[0], '.')+1:]
-	d := LookupMetric(metric)
-	return d.Scope == OfLedger && !d.Has(Volume)
-}
-
-// IsConclusive reports whether the result of a threshold in this run says something about the target. If the run is
-// not valid as a measurement, the only conclusive thresholds are those on final ledger counts, such as lost messages,
-// and the threshold that stopped the run.
-func (r *Run) IsConclusive(t Threshold) bool {
-	return t.Aborted || r.Verdict.Status == Valid && !t.IsSkipped() || t.IsLedgerCount() && !t.Open
+// Doubt says that an unknown threshold is not proven, and what would settle it.
+func (t Threshold) Doubt() i18n.Message {
+	return i18n.Coded("threshold.unproven", "%s is not proven (%s)", t.Expression, t.Message()).And(t.Advice)
 }
 
 // Phase is a named part of the run. Times are relative to Run.Started.

@@ -129,7 +129,7 @@ func addConstraints(all jsonschema.Definitions) {
 	allowType(all["Message"], "string")
 
 	verdict := all["Verdict"]
-	verdict.Properties.Value("result").Enum = []any{ResultPass, ResultFail, ResultInvalid, ResultIncomplete}
+	verdict.Properties.Value("result").Enum = []any{ResultPass, ResultFail, ResultInvalid, ResultIncomplete, ResultInconclusive}
 	verdict.Properties.Value("status").Enum = []any{Valid, Invalid, Incomplete}
 	verdict.If = &jsonschema.Schema{Properties: jsonschema.NewProperties()}
 	verdict.If.Properties.Set("status", &jsonschema.Schema{Const: Valid})

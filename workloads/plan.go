@@ -351,10 +351,11 @@ type Threshold struct {
 	Unit   string        // "us", "/s", "B/s", "ratio" or ""
 	Window time.Duration // > 0: the condition has to hold in each window of this length
 
-	ServiceTime    bool          `json:",omitempty"` // the latency is measured from the call, not from the intended time
-	Default        bool          `json:",omitempty"` // a default check, which the workload did not write
-	AbortOnFail    bool          `json:",omitempty"` // the run stops as soon as its results so far miss the threshold
-	DelayAbortEval time.Duration `json:",omitempty"` // time of the run before which AbortOnFail does not stop it
+	ServiceTime     bool          `json:",omitempty"` // the latency is measured from the call, not from the intended time
+	Default         bool          `json:",omitempty"` // a default check, which the workload did not write
+	ReplacesDefault bool          `json:",omitempty"` // the default check on the metric does not apply to what the threshold covers
+	AbortOnFail     bool          `json:",omitempty"` // the run stops as soon as its results so far miss the threshold
+	DelayAbortEval  time.Duration `json:",omitempty"` // time of the run before which AbortOnFail does not stop it
 }
 
 // Limits say when a run is valid as a measurement, and how often it is recorded.

@@ -47,7 +47,8 @@ func newCapacity(s *state) *cobra.Command {
 			"memory that a rate needs, and the time to drain a backlog. --resume continues a search, or\n" +
 			"computes a new plan from a finished one.\n\n" +
 			"Exit codes: 0 a rate was found, 1 the search did not finish, 2 invalid usage or input,\n" +
-			"98 nothing could be measured, 99 no rate meets the thresholds.",
+			"97 no rate could be proven, 98 nothing could be measured, 99 no rate meets the thresholds, or\n" +
+			"messages were lost or damaged at any rate.",
 		Example: "  rmqbench capacity flashsale.yaml --threshold 'rush.send.p99<=20ms' --threshold 'lost==0' --threshold 'lag bounded'\n" +
 			"  rmqbench capacity steady.yaml --driver wire --threshold 'steady.send.p99<=5ms' --set scale=0.5 --target 200k/s --retention 72h\n" +
 			"  rmqbench capacity my.yaml --namesrv 10.0.0.1:9876 --max-rate 50k/s --threshold 'send.p99<=50ms'",
@@ -165,7 +166,7 @@ func (s *state) capacity(workload string, f *capacityFlags) error {
 		return problem
 	}
 	printErr := s.printCapacity(c, search.Dir(), f)
-	return cmp.Or(problem, printErr, capacityError(ctx, c, search.Dir(), f.maxTime))
+	return worseOutcome(cmp.Or(problem, printErr), resultError(c.Verdict(), explainSearch(ctx, c, search.Dir(), f.maxTime)))
 }
 
 // dryRunSearch prints what the search would run, and about how long that takes.
@@ -242,8 +243,12 @@ func (s *state) printCapacity(c *results.Capacity, dir string, f *capacityFlags)
 	return unsaved
 }
 
-// capacityError returns the exit code and the closing message for the way a search ended.
-func capacityError(ctx context.Context, c *results.Capacity, dir string, maxTime time.Duration) error {
+// explainSearch returns the closing message of a search that did not pass.
+func explainSearch(ctx context.Context, c *results.Capacity, dir string, maxTime time.Duration) error {
+	if !c.Violation.IsZero() {
+		return i18n.Errorf("threshold failed: %s", c.Violation)
+	}
+
 	soFar := i18n.Sprintf("no rate has met the thresholds so far")
 	if c.Result.Rate > 0 {
 		soFar = i18n.Sprintf("%s at %s has met the thresholds so far", c.Phase, locale.Rate(c.Result.Rate))
@@ -251,13 +256,13 @@ func capacityError(ctx context.Context, c *results.Capacity, dir string, maxTime
 	resume := i18n.Sprintf("continue with --resume --out %s", dir)
 	switch capacity.End(c.Result.End) {
 	case capacity.None:
-		return &exitError{exitThreshold, i18n.Errorf("no rate meets the thresholds: at %s, %s", locale.Rate(c.Result.Missed),
-			lastReason(c, capacity.Missed))}
+		return i18n.Errorf("no rate meets the thresholds: at %s, %s", locale.Rate(c.Result.Missed), lastReason(c, capacity.Missed))
 	case capacity.NoneMeasurable:
-		return &exitError{exitInvalid, i18n.Errorf("no rate could be measured: at %s, %s", locale.Rate(c.Result.Unmeasurable),
-			lastReason(c, capacity.Invalid))}
+		return i18n.Errorf("no rate could be measured: at %s, %s", locale.Rate(c.Result.Unmeasurable),
+			lastReason(c, capacity.Invalid, capacity.Inconclusive))
 	case capacity.TooShort:
-		return usagef("no step can be long enough: %s; use a lower percentile, or a higher rate in the workload", lastReason(c, capacity.Short))
+		return i18n.Errorf("no step can be long enough: %s; use a lower percentile, or a higher rate in the workload",
+			lastReason(c, capacity.Short))
 	case capacity.OutOfSteps:
 		return i18n.Errorf("the search did not end within %d steps, because the target is too unsteady: %s; "+
 			"try a larger --tolerance", len(c.Steps), soFar)
@@ -269,9 +274,9 @@ func capacityError(ctx context.Context, c *results.Capacity, dir string, maxTime
 	return nil
 }
 
-func lastReason(c *results.Capacity, outcome capacity.Outcome) i18n.Message {
+func lastReason(c *results.Capacity, outcomes ...capacity.Outcome) i18n.Message {
 	for _, s := range slices.Backward(c.Steps) {
-		if s.Outcome == string(outcome) {
+		if slices.Contains(outcomes, capacity.Outcome(s.Outcome)) {
 			return s.Message().Map(func(text string) string { return strings.TrimSuffix(text, ".") })
 		}
 	}

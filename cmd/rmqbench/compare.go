@@ -14,7 +14,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmqbench/profiles"
+	"rmqbench/report"
 	"rmqbench/report/compare"
+	"rmqbench/report/locale"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
@@ -29,7 +31,7 @@ type compareFlags struct {
 	coolDown          time.Duration
 	markdown, csv     bool
 	percentiles       percentiles
-	forRun            bool // the command is `run`, whose result and exit code are those of the worst run
+	forRun            bool // the command is `run`, whose summary begins with the verdict even if that is PASS
 }
 
 // compareRepeat is the default number of runs per variant: one more than is needed to show any difference.
@@ -49,7 +51,8 @@ func newCompare(s *state) *cobra.Command {
 			"settings form a variant. All other variants are compared with the first.\n\n" +
 			"For each metric the report gives the medians, their ratio with a confidence interval, and a result:\n" +
 			"better, worse, or no difference shown. Two or more varied settings give a matrix. --aa compares a\n" +
-			"target with itself, to find the smallest difference that this machine can detect.",
+			"target with itself, to find the smallest difference that this machine can detect.\n\n" +
+			"The exit code is that of the worst run.",
 		Example: "  rmqbench compare flashsale.yaml --profiles go-single,java-single --repeat 5\n" +
 			"  rmqbench compare flashsale.yaml --vary flushDiskType=ASYNC_FLUSH,SYNC_FLUSH --vary producers.shop.size=1KiB,4KiB\n" +
 			"  rmqbench compare flashsale backlog rewind --profiles go-2m-2s-async,java-2m-2s-async\n" +
@@ -196,14 +199,7 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 	for _, t := range all { // each workload has a copy of the flags
 		t.flags.page = f.page
 	}
-	if err := s.runRounds(all); f.forRun || endsSeries(err) {
-		return err
-	}
-	var worst error
-	for _, t := range all {
-		worst = worseOutcome(worst, t.checkValidRuns())
-	}
-	return worst
+	return s.runRounds(all)
 }
 
 // groupBySettings moves workloads with equal broker settings next to each other, so that they can share
@@ -264,27 +260,22 @@ func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options)
 	case err != nil:
 		return usageError(err)
 	case len(c.Differences()) == 0:
-		return usagef("these runs have no metric in common: one variant measured nothing, or has different phases; see `rmqbench report RUN`")
+		err := usagef("these runs have no metric in common: one variant measured nothing, or has different phases; see `rmqbench report RUN`")
+		return worseOutcome(err, worstRunError(recs))
 	}
 	if err := replaceGenerated(out, c.HTML); err != nil {
 		return usagef("%w with --out", err)
 	}
-	if err := s.printComparison(c, f, "", out); err != nil {
-		return err
-	}
-	return noValidRunError(c.InvalidVariants())
+	return worseOutcome(s.printComparison(c, f, c.Result(), out), worstRunError(recs))
 }
 
-// noValidRunError returns the error for variants without a valid run, or nil if there are none.
-func noValidRunError(variants []string) error {
-	if len(variants) == 0 {
-		return nil
-	}
-	return &exitError{exitInvalid,
-		i18n.Errorf("no run of %s is valid as a measurement; the page says why", i18n.Join(i18n.Plains(variants), " and of "))}
+// worstRunError returns the exit code and the closing message of the worst run.
+func worstRunError(recs []*results.Record) error {
+	run := &report.WorstRun(recs).Run
+	return resultError(run.Result(), i18n.Errorf("%s: %w", locale.Clean(run.ID), explainResult(run)))
 }
 
-// printComparison prints a comparison as the flags select. Its summary begins with result, unless that is empty.
+// printComparison prints a comparison as the flags select. result is the verdict on its runs.
 func (s *state) printComparison(c *compare.Comparison, f *compareFlags, result results.Result, page string) (err error) {
 	switch {
 	case f.json:
@@ -296,6 +287,9 @@ func (s *state) printComparison(c *compare.Comparison, f *compareFlags, result r
 	case f.quiet:
 		err = s.printf("%s\n", c.Conclusion())
 	default:
+		if result == results.ResultPass && !f.forRun { // the first word then says which variant is better
+			result = ""
+		}
 		text := c.Summary(s.summaryScreen(), result, s.sprintf("Comparison: %s", page))
 		s.summary = strings.TrimPrefix(s.summary+"\n"+text, "\n") // each workload has one
 		return nil

@@ -16,12 +16,45 @@ import (
 // Exit codes. Scripts rely on them; see docs/design.md.
 const (
 	exitOK           = 0
-	exitFailed       = 1  // the target or the run failed
+	exitFailed       = 1  // the command or the run did not finish
 	exitUsage        = 2  // invalid usage or input
-	exitInconclusive = 97 // gate: a regression was neither shown nor ruled out
+	exitInconclusive = 97 // nothing is refuted, but not everything is proven
 	exitInvalid      = 98 // the run is not valid as a measurement
-	exitThreshold    = 99
+	exitThreshold    = 99 // a check is refuted
 )
+
+// exitCodeOf returns the exit code of a verdict, which is the same for every command.
+func exitCodeOf(result results.Result) int {
+	switch result {
+	case results.ResultPass:
+		return exitOK
+	case results.ResultInconclusive:
+		return exitInconclusive
+	case results.ResultInvalid:
+		return exitInvalid
+	case results.ResultFail:
+		return exitThreshold
+	}
+	return exitFailed
+}
+
+// resultOf is the inverse of exitCodeOf. Any error that is not a verdict means that the command did not finish.
+func resultOf(err error) results.Result {
+	for _, r := range []results.Result{results.ResultPass, results.ResultInconclusive, results.ResultInvalid, results.ResultFail} {
+		if exitCodeOf(r) == exitCode(err) {
+			return r
+		}
+	}
+	return results.ResultIncomplete
+}
+
+// resultError ends a command with the exit code of a verdict, and with the closing message why. It returns nil for PASS.
+func resultError(result results.Result, why error) error {
+	if result == results.ResultPass {
+		return nil
+	}
+	return &exitError{exitCodeOf(result), why}
+}
 
 // exitError ends the program with a code. err is nil if the reason has been printed already.
 type exitError struct {
@@ -59,8 +92,15 @@ func exitCode(err error) int {
 	return exitFailed
 }
 
-// endsSeries reports whether a run's outcome ends its series. An invalid run or a missed threshold does not.
-func endsSeries(err error) bool { return exitCode(err) == exitFailed || exitCode(err) == exitUsage }
+// endsSeries reports whether an outcome includes an error that ends a series. A verdict on a finished run does not.
+func endsSeries(err error) bool {
+	return resultOf(err) == results.ResultIncomplete || errors.As(err, new(failAndError))
+}
+
+// failAndError joins a FAIL, which decides the exit code, and an error that must still be reported.
+type failAndError struct{ error }
+
+func (e failAndError) Unwrap() error { return e.error }
 
 // addExitCodes makes cmd and its subcommands return only exitErrors, which distinguishes their errors from cobra's.
 func addExitCodes(cmd *cobra.Command) {
@@ -94,33 +134,35 @@ func isBrokenPipe(err error) bool {
 	return false
 }
 
-// verdictError returns the exit code and the closing message for a run's verdict and thresholds.
-func verdictError(run *results.Run) error {
+// verdictError returns the exit code and the closing message for a run's verdict.
+func verdictError(run *results.Run) error { return resultError(run.Result(), explainResult(run)) }
+
+// explainResult says why a run did not pass.
+func explainResult(run *results.Run) error {
 	switch run.Result() {
-	case results.ResultIncomplete:
-		return failure(run.Verdict.Cause().Err())
 	case results.ResultFail:
-		return &exitError{exitThreshold, i18n.Errorf("threshold failed: %s", i18n.Join(missedThresholds(run), "; "))}
+		var missed []i18n.Message
+		for _, t := range run.MissedThresholds() {
+			missed = append(missed, t.Miss())
+		}
+		return i18n.Errorf("threshold failed: %s", i18n.Join(missed, "; "))
+	case results.ResultInconclusive:
+		return i18n.Errorf("inconclusive: %s", run.UnknownThresholds()[0].Doubt())
 	case results.ResultInvalid:
-		return &exitError{exitInvalid, i18n.Errorf("not valid as a measurement: %s", run.Verdict.Cause())}
+		return i18n.Errorf("not valid as a measurement: %s", run.Verdict.Cause())
 	}
-	return nil
+	return run.Verdict.Cause().Err()
 }
 
-// missedThresholds describes the thresholds that a run missed.
-func missedThresholds(run *results.Run) (missed []i18n.Message) {
-	for _, t := range run.MissedThresholds() {
-		missed = append(missed, t.Miss())
-	}
-	return missed
-}
-
-// worseOutcome returns the more severe outcome, or a if they are equal. A failure ranks above a missed
-// threshold, and that above an invalid run.
+// worseOutcome returns the outcome with the worse verdict, or a if they are equal.
 func worseOutcome(a, b error) error {
-	severity := map[int]int{exitOK: 0, exitInvalid: 1, exitThreshold: 2, exitFailed: 3, exitUsage: 3}
-	if severity[exitCode(b)] > severity[exitCode(a)] {
-		return b
+	worse, other := a, b
+	if resultOf(b).WorseThan(resultOf(a)) {
+		worse, other = b, a
 	}
-	return a
+
+	if resultOf(worse) == results.ResultFail && endsSeries(other) && !endsSeries(worse) {
+		return resultError(results.ResultFail, failAndError{errors.Join(worse, other)})
+	}
+	return worse
 }

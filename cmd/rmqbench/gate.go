@@ -36,9 +36,10 @@ func newGate(s *state) *cobra.Command {
 			"results/runs. A baseline holds the values of several runs; --update writes or replaces it, and\n" +
 			"prints the changes. A single run cannot prove a regression; ten can.\n\n" +
 			"In GitHub Actions, problems also appear as annotations and in the job summary.\n\n" +
-			"Exit codes: 0 passed, 99 a threshold failed or a metric regressed, 98 these runs cannot be\n" +
-			"evaluated, 97 inconclusive (too noisy to rule out even a gross regression, or nothing to\n" +
-			"check), 2 invalid usage or input.",
+			"The verdict is the worst of the runs' verdicts and of the comparison with the baseline.\n\n" +
+			"Exit codes: 0 passed, 99 a run failed or a metric regressed, 1 a run did not finish, 98 a run\n" +
+			"is invalid, 97 inconclusive (a check is not proven, or the runs are too few or too noisy to\n" +
+			"rule out a gross regression), 2 invalid usage or input.",
 		Example: "  rmqbench gate results/runs/flashsale\n" +
 			"  rmqbench run flashsale.yaml --repeat 10 --out runs\n" +
 			"  rmqbench gate runs --baseline results/baselines/flashsale.json --update\n" +
@@ -73,7 +74,7 @@ func newGate(s *state) *cobra.Command {
 	flags.StringVar(&f.html, "html", "", "write the decision as an HTML page to `FILE`")
 	flags.BoolVar(&f.github, "annotate", false, "print annotations for GitHub (on when GITHUB_ACTIONS is true)")
 	flags.StringVar(&f.minEffect, "min-effect", "10%", "smallest regression that counts, as a `SHARE`")
-	flags.IntVar(&f.opt.Spare, "spare", 0, "skip and list up to `N` invalid or incomplete runs, except those in which a node died")
+	flags.IntVar(&f.opt.Spare, "spare", 0, "skip and list up to `N` runs whose verdict is INVALID or INCOMPLETE")
 	flags.BoolVar(&f.opt.Force, "force", false, "accept a baseline of another workload, target or machine, with a warning")
 	for name, extension := range map[string]string{"baseline": "json", "junit": "xml", "markdown": "md", "html": "html"} {
 		cobra.CheckErr(cmd.MarkFlagFilename(name, extension))
@@ -112,22 +113,19 @@ func (s *state) gate(args []string, f *gateFlags) error {
 	if err != nil {
 		return usageError(err)
 	}
+	verdict := resultError(g.Result, errors.New(g.Summary()))
+	if g.Result == results.ResultInconclusive {
+		verdict = resultError(g.Result, i18n.Errorf("inconclusive: %s", g.Summary()))
+	}
+
 	writeErr := s.writeGate(g, f)
 	if err := s.printGate(g, f); err != nil && !isBrokenPipe(err) { // a closed pipe does not change the decision
-		return failure(errors.Join(err, writeErr))
+		return worseOutcome(failure(errors.Join(err, writeErr)), verdict)
 	}
 	if writeErr != nil {
-		return usageError(writeErr)
+		return worseOutcome(usageError(writeErr), verdict)
 	}
-	switch g.Status {
-	case gate.Failed:
-		return &exitError{exitThreshold, errors.New(g.Summary())}
-	case gate.NotJudged:
-		return &exitError{exitInvalid, errors.New(g.Summary())}
-	case gate.Inconclusive:
-		return &exitError{exitInconclusive, i18n.Errorf("inconclusive: %s", g.Summary())}
-	}
-	return nil
+	return verdict
 }
 
 func (s *state) printGate(g *gate.Gate, f *gateFlags) error {
@@ -198,11 +196,8 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 	if err != nil {
 		return nil, usageError(err)
 	}
-	switch g.Status {
-	case gate.NotJudged:
-		return nil, &exitError{exitInvalid, i18n.Errorf("%s; the baseline was not changed", g.Summary())}
-	case gate.Failed:
-		return nil, &exitError{exitThreshold, i18n.Errorf("%s; the baseline was not changed", g.Summary())}
+	if g.Result != results.ResultPass {
+		return nil, resultError(g.Result, i18n.Errorf("%s; the baseline was not changed", g.Summary()))
 	}
 	now := g.Baseline()
 	for _, name := range f.opt.Metrics {
@@ -224,8 +219,8 @@ func (s *state) newBaseline(recs []*results.Record, old *results.Baseline, f *ga
 		}
 	}
 	if len(now.Metrics) == 0 { // ReadBaseline would reject it
-		return nil, &exitError{exitInvalid, i18n.Errorf("these runs have none of the metrics in %s, so it was not changed: "+
-			"remove it to begin a new baseline", f.baseline)}
+		return nil, resultError(results.ResultInconclusive,
+			i18n.Errorf("these runs have none of the metrics in %s, so it was not changed: remove it to begin a new baseline", f.baseline))
 	}
 	return now, nil
 }

@@ -150,15 +150,15 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 	defer stop()
 	for round, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: f.repeat, Resume: f.resume,
 		CoolDown: f.coolDown, Observer: p}) {
-		if errors.Is(err, runner.ErrUsage) || err != nil && ctx.Err() == nil {
-			return err
+		if errors.Is(err, runner.ErrUsage) || (err != nil && ctx.Err() == nil) {
+			return worseOutcome(err, p.worst)
 		}
 		if ctx.Err() != nil { // even if the load was over and its run is valid, the comparison is incomplete
-			return errors.Join(failure(context.Cause(ctx)), compareInterrupted(all, round))
+			return worseOutcome(errors.Join(failure(context.Cause(ctx)), compareInterrupted(all, round)), p.worst)
 		}
 		for _, t := range all {
 			if err := t.compareRound(round, true); err != nil {
-				return err
+				return worseOutcome(err, p.worst)
 			}
 		}
 	}
@@ -233,7 +233,7 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 	switch {
 	case errors.Is(err, compare.ErrTooFewRuns) && !last:
 		return nil
-	case errors.Is(err, compare.ErrNoMetric) && !last && t.checkValidRuns() == nil && !isIntermittentMetric(opt.Metric):
+	case errors.Is(err, compare.ErrNoMetric) && !last && t.allVariantsHaveValidRun() && !isIntermittentMetric(opt.Metric):
 		// Every variant has a valid run without the metric, so later runs will lack it too.
 		return usagef("%w; name one of them, and continue with --resume --out %s", err, t.out)
 	case err != nil && !last:
@@ -255,29 +255,25 @@ func (t *interleavedSeries) compareRound(round runner.Round, complete bool) erro
 		}
 		return nil
 	}
-	return t.s.printComparison(c, t.flags, t.result(), page)
+	return t.s.printComparison(c, t.flags, t.result(c), page)
 }
 
-// result returns the result of the worst run for `run`, and "" for `compare`, which does not judge the runs.
-func (t *interleavedSeries) result() results.Result {
-	switch {
-	case !t.flags.forRun:
-		return ""
-	case len(t.ended) < len(t.jobs)*t.flags.repeat: // a run left no record
-		return results.ResultIncomplete
+// result returns the verdict on the runs of c, and on those that left no record.
+func (t *interleavedSeries) result(c *compare.Comparison) results.Result {
+	if len(t.ended) < len(t.jobs)*t.flags.repeat {
+		return results.Worst(c.Result(), results.ResultIncomplete)
 	}
-	return report.WorstRun(t.ended).Run.Result()
+	return c.Result()
 }
 
-// checkValidRuns returns an error that names the variants without any valid run.
-func (t *interleavedSeries) checkValidRuns() error {
-	var variants []string
+func (t *interleavedSeries) allVariantsHaveValidRun() bool {
+	isValid := func(r *results.Record) bool { return r.Run.Verdict.Status == results.Valid }
 	for _, j := range t.jobs {
-		if !slices.ContainsFunc(t.openRuns(j, t.flags.repeat), func(r *results.Record) bool { return r.Run.Verdict.Status == results.Valid }) {
-			variants = append(variants, filepath.Base(j.Options.Out))
+		if !slices.ContainsFunc(t.openRuns(j, t.flags.repeat), isValid) {
+			return false
 		}
 	}
-	return noValidRunError(variants)
+	return true
 }
 
 // isIntermittentMetric reports whether later runs may have a metric that the first ones lack, such as a

@@ -52,7 +52,7 @@ func (p *runPrinter) RunEnded(r runner.Result) {
 		if !r.Kept || !isFile(filepath.Join(rec.Dir, results.ReportFile)) { // the generator may have been killed before the report
 			p.s.saveReport(rec)
 		}
-		p.last = cmp.Or(errors.Join(r.Err, p.printResult(rec, r.Kept)), verdictError(&rec.Run))
+		p.last = worseOutcome(errors.Join(r.Err, p.printResult(rec, r.Kept)), verdictError(&rec.Run))
 	}
 	p.worst = worseOutcome(p.worst, p.last)
 }

@@ -45,7 +45,7 @@ func newRoot(s *state) *cobra.Command {
 			"each message should have been sent (no coordinated omission), accounts for every acknowledged\n" +
 			"message, and ends with a report and an exit code.\n\n" +
 			"Exit codes: 0 success, 1 the target or the run failed, 2 invalid usage or input,\n" +
-			"97 a gate is inconclusive, 98 the run is not valid as a measurement, 99 a threshold failed.",
+			"97 the result is inconclusive, 98 the run is not valid as a measurement, 99 a threshold failed.",
 		Example:           "  rmqbench run flashsale.yaml",
 		SilenceUsage:      true,
 		SilenceErrors:     true,

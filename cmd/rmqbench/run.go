@@ -140,7 +140,8 @@ func (s *state) run(workload string, f *runFlags) error {
 	}
 	defer stop()
 	for _, err := range runner.Series(ctx, []*runner.Job{job}, runner.SeriesOptions{Repeat: f.repeat, Resume: f.resume, Observer: p}) {
-		if p.worst = worseOutcome(p.worst, err); endsSeries(p.worst) || p.last != nil && ctx.Err() != nil {
+		p.worst = worseOutcome(p.worst, err)
+		if endsSeries(p.worst) || (p.last != nil && ctx.Err() != nil) {
 			break
 		}
 	}

@@ -29,6 +29,8 @@ const (
 	stepMissed  = "missed"
 	stepInvalid = "invalid"
 	stepShort   = "short"
+
+	stepInconclusive = "inconclusive"
 )
 
 // Summary returns at most 30 lines about a capacity search, for a terminal. They end with footer.
@@ -91,8 +93,23 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 	return v
 }
 
-// verdict describes how the search ended.
+// verdict describes the result of the search.
 func verdict(l locale.Language, c *results.Capacity) (status results.Status, mark, word, sentence string) {
+	status, mark, word, sentence = describeEnd(l, c)
+	switch result := c.Verdict(); {
+	case !c.Violation.IsZero():
+		violation := l.Sprintf("Messages were lost or damaged: %s.", l.Message(c.Violation))
+		return results.Invalid, "✗", string(result), l.Paragraph(violation, sentence)
+	case result == results.ResultInconclusive:
+		return doc.StatusWarning, "?", string(result), sentence
+	case result == results.ResultPass && c.SendsOnly:
+		sentence = l.Paragraph(present.SendsOnly(l), sentence)
+	}
+	return status, mark, word, sentence
+}
+
+// describeEnd describes how the search ended.
+func describeEnd(l locale.Language, c *results.Capacity) (status results.Status, mark, word, sentence string) {
 	a, phase := c.Result, locale.Clean(c.Phase)
 	rate := locale.Rate(a.Rate)
 	switch a.End {
@@ -209,7 +226,7 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 
 func outcomeText(l locale.Language, s results.CapacityStep) string {
 	word := map[string]string{stepMet: l.Sprintf("✓ met"), stepMissed: l.Sprintf("✗ missed"), stepInvalid: l.Sprintf("– invalid"),
-		stepShort: l.Sprintf("– too short")}[s.Outcome]
+		stepShort: l.Sprintf("– too short"), stepInconclusive: l.Sprintf("? not proven")}[s.Outcome]
 	if s.Reason == "" {
 		return word
 	}
@@ -317,7 +334,7 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 		style          int
 	}{
 		{stepMet, l.Sprintf("thresholds met"), chart.Met}, {stepMissed, l.Sprintf("thresholds missed"), chart.Failure},
-		{stepInvalid, l.Sprintf("invalid"), chart.Invalid},
+		{stepInvalid, l.Sprintf("invalid"), chart.Invalid}, {stepInconclusive, l.Sprintf("inconclusive"), chart.Invalid},
 	} {
 		dots := chart.Series{Label: kind.label, Style: kind.style, Dots: true, Large: true}
 		for _, s := range c.Steps {

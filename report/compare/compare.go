@@ -132,14 +132,9 @@ func isComparedByDefault(run *results.Run, m results.Metric) bool {
 	return !m.Def().Has(results.OnRequest) && (m.Phase != "" || m.Group == "")
 }
 
-// InvalidVariants returns the names of the variants that have no valid run.
-func (c *Comparison) InvalidVariants() (variants []string) {
-	for _, s := range c.variants {
-		if !slices.ContainsFunc(s.runs, func(g *timeline.Timeline) bool { return g.Run.Verdict.Status == results.Valid }) {
-			variants = append(variants, s.label)
-		}
-	}
-	return variants
+// Result returns the verdict of the worst run.
+func (c *Comparison) Result() results.Result {
+	return results.Worst(present.Map(c.runs(), func(g *timeline.Timeline) results.Result { return g.Run.Result() })...)
 }
 
 // Difference is the difference in one metric between a variant and the first variant.
@@ -173,7 +168,20 @@ func (c *Comparison) difference(s *variant, m results.Metric) Difference {
 	if first.lacks(m) || s.lacks(m) {
 		d.Result = stats.TooFew
 	}
+
+	// A run that failed before its end has no complete metrics, which must not work in favour of its variant.
+	mayBeWorse := s.count(failedEarly) > 0 && d.Result != stats.Worse
+	mayBeBetter := first.count(failedEarly) > 0 && d.Result != stats.Better
+	if mayBeWorse || mayBeBetter {
+		d.Result = stats.TooFew
+	}
 	return d
+}
+
+func failed(run *results.Run) bool { return run.Result() == results.ResultFail }
+
+func failedEarly(run *results.Run) bool {
+	return failed(run) && run.Verdict.Status == results.Incomplete
 }
 
 // median returns the median of a metric, and notes if only some of the runs have a value.
@@ -190,7 +198,7 @@ func (c *Comparison) effect(base, other []float64, better results.Direction) sta
 	return stats.Compare(base, other, stats.Options{Better: better, MinEffect: c.opt.MinEffect})
 }
 
-// Conclusion returns the headline result, preceded by any lost or corrupt messages.
+// Conclusion returns the headline result, preceded by any failed runs and lost or corrupt messages.
 func (c *Comparison) Conclusion() string {
 	_, _, sentence := c.conclusion()
 	return sentence

@@ -18,7 +18,7 @@ import (
 // empty, and end with footer.
 func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...string) string {
 	v := c.document()
-	if result != "" {
+	if result != "" && string(result) != v.Verdict {
 		v.Verdict, v.Sentence = string(result), c.l.Sprintf("%s: %s", v.Verdict, v.Sentence)
 		if result == results.ResultFail {
 			v.Status = results.Invalid

@@ -34,7 +34,7 @@ func (c *Comparison) document() *doc.Document {
 	case len(c.blockers) > 0:
 		v.Status, v.Mark, v.Verdict = results.Invalid, "✗", c.l.Sprintf("Not comparable")
 		v.Sentence = c.l.Sprintf("These runs are not comparable, and were compared only because --force was given. %s", v.Sentence)
-	case len(c.describeViolations()) > 0:
+	case len(c.describeViolations()) > 0, c.Result() == results.ResultFail:
 		v.Status = results.Invalid
 	case len(c.warnings) > 0, c.describeUnequalPromises() != "" && c.variedSettings() == "":
 		v.Status = results.Incomplete
@@ -87,11 +87,15 @@ func (c *Comparison) runsFact() string {
 	return c.l.List(counts)
 }
 
-// conclusion returns the headline result. Lost and corrupt messages take precedence over any metric.
+// conclusion returns the headline result. Failed runs, and lost and corrupt messages, take precedence over any metric.
 func (c *Comparison) conclusion() (mark, word, sentence string) {
 	mark, word, sentence = c.metricConclusion()
 	if unequal := c.describeUnequalPromises(); unequal != "" {
 		sentence = c.l.Paragraph(sentence, unequal)
+	}
+	if where := c.listRunsWhere(failed); where != "" {
+		mark, word = "✗", string(results.ResultFail)
+		sentence = c.l.Paragraph(c.l.Sprintf("Checks failed in %s.", where), sentence)
 	}
 	if harm := c.describeViolations(); len(harm) > 0 {
 		mark, word, sentence = "✗", c.l.Sprintf("Messages lost"), c.l.Paragraph(append(harm, sentence)...)

@@ -19,7 +19,7 @@ import (
 func (c *Comparison) collectWarnings(all []*timeline.Timeline) {
 	runs, whole := runsOf(all), runsOf(c.countedRuns())
 	c.blockers = listBlockers(c.l, runs)
-	c.warnings = slices.Concat(c.l.Sentences(c.opt.Notes), c.warnUnsoundRuns(), c.warnSaturatedCPU(),
+	c.warnings = slices.Concat(c.l.Sentences(c.opt.Notes), c.warnUnsoundRuns(), c.warnUnprovenChecks(), c.warnSaturatedCPU(),
 		c.warnFewRuns(len(all)), c.warnDifferentSettings(runs), c.warnIgnoredSettings(runs))
 	c.remarks = slices.Concat(listReadProblems(c.l, all), listDifferences(c.l, whole), listMissingPhases(c.l, whole))
 }
@@ -117,6 +117,21 @@ func (c *Comparison) warnUnsoundRuns() []string {
 		}
 	}
 	return slices.DeleteFunc(out, func(s string) bool { return s == "" }) // no reason was given
+}
+
+// warnUnprovenChecks reports inconclusive runs with the step that would settle the first, and runs that cover only sends.
+func (c *Comparison) warnUnprovenChecks() (out []string) {
+	isInconclusive := func(r *results.Run) bool { return r.Result() == results.ResultInconclusive }
+	all := runsOf(c.runs())
+	if i := slices.IndexFunc(all, isInconclusive); i >= 0 {
+		doubt := c.l.Message(all[i].UnknownThresholds()[0].Doubt())
+		out = append(out, c.l.Sprintf("Inconclusive in %s: %s.", c.listRunsWhere(isInconclusive), doubt))
+	}
+
+	if where := c.listRunsWhere(func(r *results.Run) bool { return r.Verdict.SendsOnly }); where != "" {
+		out = append(out, c.l.Sprintf("The verdict is for sends only in %s.", where))
+	}
+	return out
 }
 
 // warnInvalidRuns names the variant that has invalid runs, with the reason. If several have, it only counts the
@@ -323,7 +338,7 @@ func (c *Comparison) failedThresholdTable() *doc.Table {
 				where := c.listRunsWhere(func(r *results.Run) bool {
 					return slices.ContainsFunc(r.MissedThresholds(), func(t results.Threshold) bool { return t.Expression == text })
 				})
-				t.AddThreshold(c.l, missed, where)
+				t.AddThreshold(c.l, missed, true, where)
 			}
 		}
 	}

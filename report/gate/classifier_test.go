@@ -99,7 +99,7 @@ func (s *simulation) countFailures(trials, n int, spread, slower float64) (faile
 		base, now := s.runs(n, spread, slower)
 		g := &Gate{opt: Options{MinEffect: 0.1}, base: base, now: now}
 		g.judgeMetrics()
-		if g.decide(); g.Status == Failed {
+		if g.baselineResult() == results.ResultFail {
 			failed++
 		}
 	}

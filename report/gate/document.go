@@ -22,9 +22,6 @@ import (
 // Text returns at most 30 lines about the decision, for a terminal.
 func (g *Gate) Text(o tty.Options) string {
 	v := g.document(false)
-	if g.Status == Failed && len(v.Reasons) > 0 {
-		v.Sentence = v.Reasons[0]
-	}
 	d := doc.NewDigest(v, o)
 	d.Headlines(v.Headlines, len(v.Headlines))
 	d.Thresholds(v.Thresholds)
@@ -36,7 +33,7 @@ func (g *Gate) Text(o tty.Options) string {
 		}
 		notes = append(notes, s.Caveats...)
 	}
-	d.Notes(doc.Essential, doc.Failure, g.undecided(g.l)...)
+	d.Notes(doc.Essential, doc.Failure, slices.DeleteFunc(g.undecided(g.l), func(s string) bool { return s == v.Sentence })...)
 	d.Notes(doc.Detail, doc.Detail, notes...)
 	return d.End()
 }
@@ -74,28 +71,45 @@ func (g *Gate) document(everything bool) *doc.Document {
 		Title: g.l.Sprintf("Gate: %s against %s", locale.Clean(g.now.Workload.Name), locale.Clean(g.now.Target.Profile)),
 		Facts: g.facts(), Reasons: g.problems(g.l), Headlines: g.headlines(), Charts: []string{"gate"},
 	}
-	v.Status, v.Mark, v.Verdict, v.Sentence = g.verdict()
+	v.Verdict = string(g.Result)
+	v.Status, v.Mark = g.style()
+	if len(v.Reasons) > 0 {
+		v.Sentence, v.Reasons = v.Reasons[0], v.Reasons[1:]
+	} else {
+		v.Sentence = g.describePass()
+	}
+
 	v.Thresholds, v.Summary, v.Failed = g.thresholdTable()
 	v.Sections = g.sections(everything)
 	return v
 }
 
-func (g *Gate) verdict() (status results.Status, mark, word, sentence string) {
-	switch {
-	case g.Status == Failed:
-		return results.Invalid, "✗", string(results.ResultFail), g.l.Sprintf("See the problems below.")
-	case g.Status == NotJudged:
-		return results.Incomplete, "!", string(results.ResultInvalid), g.l.Sprintf("These runs cannot show whether there is a regression.")
-	case g.Status == Inconclusive:
-		return results.Incomplete, "?", g.l.Sprintf("Inconclusive"), g.l.Sprintf("These runs cannot show whether there is a regression.")
-	case g.base == nil:
-		return results.Valid, "✓", string(results.ResultPass), g.l.Sprintf("The thresholds passed. There was no baseline to compare with.")
+func (g *Gate) style() (status results.Status, mark string) {
+	switch g.Result {
+	case results.ResultPass:
+		return results.Valid, "✓"
+	case results.ResultFail:
+		return results.Invalid, "✗"
+	case results.ResultInconclusive:
+		return doc.StatusWarning, "?"
 	}
-	return results.Valid, "✓", string(results.ResultPass), g.l.Sprintf("No regression was found.")
+	return doc.StatusWarning, "!"
+}
+
+func (g *Gate) describePass() string {
+	sentence := g.l.Sprintf("No regression was found.")
+	if g.base == nil {
+		sentence = g.l.Sprintf("The thresholds passed. There was no baseline to compare with.")
+	}
+
+	if slices.ContainsFunc(g.judged, func(r *results.Record) bool { return r.Run.Verdict.SendsOnly }) {
+		return g.l.Paragraph(present.SendsOnly(g.l), sentence)
+	}
+	return sentence
 }
 
 func (g *Gate) facts() []doc.Fact {
-	all := []doc.Fact{{g.l.Sprintf("Driver"), locale.Clean(g.now.Target.Driver)}, {g.l.Sprintf("Runs"), count(len(g.recs))}}
+	all := []doc.Fact{{g.l.Sprintf("Driver"), locale.Clean(g.now.Target.Driver)}, {g.l.Sprintf("Runs"), count(len(g.judged))}}
 	if g.base != nil {
 		all = append(all, doc.Fact{g.l.Sprintf("Baseline"), g.l.Plural(int64(len(g.base.Runs)), "run")})
 		if n := len(g.base.Runs); n > 0 {
@@ -112,21 +126,25 @@ func (g *Gate) thresholdTable() (*doc.Table, string, bool) {
 		}
 		return nil, g.l.Sprintf("The workload sets no thresholds."), false
 	}
-	t, passed := doc.NewThresholds(g.l), 0
+	t := doc.NewThresholds(g.l)
+	counts := map[results.Result]int64{}
 	for _, th := range g.thresholds {
 		measured := present.Measured(g.l, th.Threshold)
-		if th.runs > 1 {
-			measured = g.l.Sprintf("passed in %s of %s runs", count(th.passes), count(th.runs))
+		if th.Runs > 1 {
+			measured = g.l.Sprintf("passed in %s of %s runs", count(th.Passes), count(th.Runs))
 		}
-		t.AddThreshold(g.l, th.Threshold, measured)
-		if th.Passed {
-			passed++
-		}
+		t.AddThreshold(g.l, th.Threshold, th.Result() != results.ResultInvalid, measured)
+		counts[th.Result()]++
 	}
-	if failed := len(t.BadRows()); failed > 0 {
-		return t, g.l.Sprintf("%d of %s failed.", failed, g.l.Plural(int64(len(g.thresholds)), "threshold")), true
+
+	all := g.l.Plural(int64(len(g.thresholds)), "threshold")
+	switch passed := counts[results.ResultPass]; {
+	case counts[results.ResultFail] > 0:
+		return t, g.l.Sprintf("%d of %s failed.", counts[results.ResultFail], all), true
+	case passed < int64(len(g.thresholds)):
+		return t, g.l.Sprintf("%d of %s are proven.", passed, all), false
 	}
-	return t, g.l.Sprintf("%s passed.", g.l.Plural(int64(passed), "threshold")), false
+	return t, g.l.Sprintf("%s passed.", all), false
 }
 
 // headlines are the largest change for the worse, the number of regressions, and the
@@ -146,6 +164,8 @@ func (g *Gate) headlines() []doc.Headline {
 		top.Note = g.l.Sprintf("%s: %s, it was %s", locale.Clean(worst.Name),
 			present.MetricOrError(g.l, of, worst.effect.Other), present.MetricValue(of, worst.effect.Base))
 		switch {
+		case worst.vanished > 0:
+			top.Note = g.l.Sprintf("%s: no value in %d of %d runs", locale.Clean(worst.Name), worst.vanished, len(worst.now))
 		case worst.effect.Result == stats.TooFew:
 			top.Note = g.l.Sprintf("%s; too few runs to distinguish it from noise", top.Note)
 		case g.isInconclusive(worst):
@@ -165,7 +185,7 @@ func (g *Gate) headlines() []doc.Headline {
 	if open := len(g.inconclusiveMetrics()); open > 0 {
 		regressions.Note = g.l.Sprintf("%s; %d inconclusive", regressions.Note, open)
 	}
-	if bad == 0 && (g.Status == Inconclusive || len(g.blockers) > 0) {
+	if bad == 0 && g.baselineResult() == results.ResultInconclusive {
 		regressions.Value = g.l.Sprintf("not known")
 	}
 	return []doc.Headline{top, regressions, g.detectableHeadline()}
@@ -334,23 +354,11 @@ func (g *Gate) Summary() string {
 	return text
 }
 
-// inconclusiveReason says why the gate is inconclusive, and what to do.
+// inconclusiveReason says why the comparison with the baseline is inconclusive, and what to do.
 func (g *Gate) inconclusiveReason(l locale.Language) string {
-	if g.checksNothing() {
-		return l.Sprintf("Nothing was checked: the workload sets no thresholds, and no --baseline was given.")
-	}
 	names := present.Map(g.inconclusiveMetrics(), func(m metric) string { return locale.Clean(m.Name) })
 	return l.Sprintf("A regression cannot be ruled out in %s. Add runs, use a quieter machine, or raise --min-effect or the minEffect of these metrics in the baseline.",
-		abridgedList(l, names))
-}
-
-// abridgedList lists the first few names, and counts the others.
-func abridgedList(l locale.Language, names []string) string {
-	const shown = 3
-	if len(names) > shown+1 {
-		names = append(names[:shown:shown], l.Sprintf("%d more", len(names)-shown))
-	}
-	return l.List(names)
+		present.AbridgedList(l, names))
 }
 
 // problems returns the reasons why the gate does not pass, as sentences, the most
@@ -358,8 +366,8 @@ func abridgedList(l locale.Language, names []string) string {
 func (g *Gate) problems(l locale.Language) []string {
 	var all []string
 	for _, t := range g.thresholds {
-		if t.failed() {
-			all = append(all, t.describe(l))
+		if t.Result() == results.ResultFail {
+			all = append(all, describeThreshold(l, t))
 		}
 	}
 	for _, m := range g.regressions() {
@@ -368,18 +376,35 @@ func (g *Gate) problems(l locale.Language) []string {
 	return append(all, g.undecided(l)...)
 }
 
-// undecided returns the reasons why the runs cannot show whether there is a regression.
-func (g *Gate) undecided(l locale.Language) (all []string) {
-	if g.Status == Inconclusive {
+// undecided returns the reasons why the runs prove too little to pass.
+func (g *Gate) undecided(l locale.Language) []string {
+	all := l.All(g.blockers)
+	for _, t := range g.thresholds {
+		if t.Result() == results.ResultInconclusive {
+			all = append(all, describeThreshold(l, t))
+		}
+	}
+
+	if g.isTooNoisy() {
 		all = append(all, g.inconclusiveReason(l))
 	}
-	return append(all, l.All(g.blockers)...)
+	return all
 }
 
-func (t *threshold) describe(l locale.Language) string {
-	s := l.Sprintf("The threshold %s failed: it was %s", locale.Clean(t.Expression), l.Message(t.Message()))
-	if t.runs > 1 {
-		return l.Sprintf("%s, and passed in %s of %s runs.", s, count(t.passes), count(t.runs))
+// isTooNoisy reports whether noise alone keeps the comparison with the baseline from passing.
+func (g *Gate) isTooNoisy() bool {
+	return g.baselineResult() == results.ResultInconclusive && len(g.blockers) == 0
+}
+
+// describeThreshold says why a threshold did not pass.
+func describeThreshold(l locale.Language, t present.ThresholdSum) string {
+	if t.Result() != results.ResultFail {
+		return l.Sprintf("%s.", l.Message(t.Doubt()))
+	}
+
+	s := l.Sprintf("The threshold %s failed (%s): it was %s", locale.Clean(t.Expression), present.Blame(l, t.Threshold), l.Message(t.Message()))
+	if t.Runs > 1 {
+		return l.Sprintf("%s, and passed in %s of %s runs.", s, count(t.Passes), count(t.Runs))
 	}
 	return l.Sprintf("%s.", s)
 }
@@ -388,6 +413,8 @@ func (m *metric) describe(l locale.Language) string {
 	e, name, of := m.effect, locale.Clean(m.Name), definition(&m.BaselineMetric)
 	was, is := present.MetricValue(of, e.Base), present.MetricOrError(l, of, e.Other)
 	switch {
+	case m.vanished > 0:
+		return l.Sprintf("%s is worse than the baseline: it has no value in %d of %d runs; it was %s.", name, m.vanished, len(m.now), was)
 	case math.IsInf(e.Other, 1):
 		return l.Sprintf("%s is worse than the baseline: it has no value, because %s; it was %s.", name, locale.NoValueReason(l, of), was)
 	case math.IsInf(e.High, 1): // a change from zero has no ratio

@@ -1,7 +1,8 @@
 // Package gate decides for CI whether runs pass their thresholds and show no regression against a baseline
 // (Gate), and finds lasting changes in a series of runs (History).
 //
-// A gate passes only on evidence: too few or too noisy runs make it NotJudged or Inconclusive. Its false alarm
+// A gate has no rules for thresholds: its verdict is the worst of its runs' verdicts and of the comparison. The
+// comparison passes only on evidence, so too few or too noisy runs are inconclusive. Its false alarm
 // rate is controlled for all metrics together. Output for programs (JUnit, annotations, JSON) is always
 // English. Gate and History are not modified after their constructors return.
 package gate
@@ -25,55 +26,38 @@ type Options struct {
 	Force     bool    // accept a baseline that does not match, with a warning
 	Lang      locale.Language
 	Metrics   []string // that Baseline has besides the default ones, such as "rush.send.p95"
-	Spare     int      // invalid or incomplete runs that may be skipped, provided that no node died
+	Spare     int      // INVALID or INCOMPLETE runs that may be skipped
 }
 
 // familyConfidence is the probability that no metric at all raises a false alarm.
 const familyConfidence = 0.995
 
-// Status is what a gate decides.
-type Status int
-
-// The decisions.
-const (
-	Passed       Status = iota
-	Failed              // a threshold failed, or something is worse than the baseline
-	NotJudged           // these runs cannot be judged
-	Inconclusive        // no regression was shown, but a gross one cannot be ruled out
-)
-
 // Gate is a decision on runs of one workload, by its thresholds and, if there is one, by a
 // baseline.
 type Gate struct {
-	Status Status
+	Result results.Result
 
 	l           locale.Language
 	opt         Options
 	base, now   *results.Baseline // base is nil when there are thresholds alone
-	recs        []*results.Record // that were judged
-	invalid     []*results.Record // invalid runs and those that a threshold stopped, whose ledger counts still apply
-	blockers    []i18n.Message    // sentences: why these runs cannot be judged
+	judged      []*results.Record // whose verdicts count: all but the skipped runs
+	recs        []*results.Record // the valid ones among them, whose metrics are compared
+	blockers    []i18n.Message    // sentences: why these runs cannot show that there is no regression
 	skipped     []i18n.Message    // sentences: which runs were left out, and why
 	differences []i18n.Message    // mismatches with the baseline that Force overrides
 	notes       []string          // remarks on the baseline, such as changed settings
-	thresholds  []threshold
+	thresholds  []present.ThresholdSum
 	metrics     []metric
 
 	medianDetectable float64 // the minimum detectable change that half of the metrics reach
 }
 
-// threshold is the result of one threshold over all runs.
-type threshold struct {
-	results.Threshold // with the value of a run that failed, if one did
-	passes, runs      int
-	sendErrors        []i18n.Message // of that run
-}
-
 // metric is a metric of the baseline with its current values.
 type metric struct {
 	results.BaselineMetric
-	now    []float64 // NaN where a run has no value, +Inf where it is unbounded
-	effect stats.Effect
+	now      []float64 // NaN where a run has no value, +Inf where it is unbounded
+	effect   stats.Effect
+	vanished int // runs without a value that were ranked worst
 }
 
 func definition(m *results.BaselineMetric) results.Metric {
@@ -99,40 +83,51 @@ func New(recs []*results.Record, base *results.Baseline, o Options) (*Gate, erro
 	if err := g.checkCompatible(); err != nil {
 		return nil, err
 	}
-	g.judgeThresholds()
-	if len(g.blockers) == 0 {
+	g.thresholds = present.SumThresholds(g.judged)
+	if len(g.recs) > 0 {
 		g.judgeMetrics()
 	}
-	g.decide()
+
+	g.Result = g.baselineResult()
+	for _, r := range g.judged {
+		g.Result = results.Worst(g.Result, r.Run.Result())
+	}
 	return g, nil
 }
 
-// selectRuns selects the runs that can be judged, and says why others cannot.
+// selectRuns sets aside the runs that Options.Spare allows, and selects those whose metrics can be compared.
 func (g *Gate) selectRuns(recs []*results.Record) error {
 	if len(recs) == 0 {
 		return i18n.Errorf("%w: there are no runs", ErrNoSamples)
 	}
-	died := false
+
+	var unusable []i18n.Message
 	for i, r := range recs {
 		if slices.ContainsFunc(recs[:i], func(o *results.Record) bool { return o.Run.Same(&r.Run) }) {
 			return i18n.Errorf("%w: %s", ErrDuplicateRun, r.Source())
 		}
-		if v := r.Run.Verdict; v.Status != results.Valid {
-			if r.Run.Result() != results.ResultIncomplete {
-				g.invalid = append(g.invalid, r)
-			}
-			g.skipped = append(g.skipped, explainSkippedRun(&r.Run))
-			died = died || slices.ContainsFunc(r.Run.Faults, func(f results.Fault) bool { return f.Action == results.Died })
+		if r.Run.Result().IsRepeatable() {
+			unusable = append(unusable, explainSkippedRun(&r.Run))
 			continue
 		}
-		if !slices.ContainsFunc(r.Metrics(), func(m results.Metric) bool { return m.Phase != "" }) {
+
+		g.judged = append(g.judged, r)
+		hasSamples := slices.ContainsFunc(r.Metrics(), func(m results.Metric) bool { return m.Phase != "" })
+		switch {
+		case hasSamples && r.Run.Verdict.Status == results.Valid:
+			g.recs = append(g.recs, r)
+		case r.Run.Result() == results.ResultPass:
 			return i18n.Errorf("%w in %s: it has no samples after its warm-up", ErrNoSamples, r.Source())
 		}
-		g.recs = append(g.recs, r)
 	}
-	if len(g.skipped) > g.opt.Spare || len(g.recs) == 0 || died { // a node's death may be the regression
-		g.blockers, g.skipped = g.skipped, nil
+
+	if len(unusable) <= g.opt.Spare && len(g.judged) > 0 {
+		g.skipped = unusable
+	} else {
+		g.judged = recs
+		g.blockers = unusable
 	}
+
 	if len(g.recs) == 0 {
 		g.now = results.BaselineOf(&recs[0].Run)
 		return nil
@@ -205,49 +200,6 @@ func orNone(l locale.Language, value string) string {
 	return locale.Clean(value)
 }
 
-// judgeThresholds counts the runs that passed each threshold. Thresholds on counts of
-// the ledger have to pass in every run, even if its generator was late, because a lost
-// message is not noise. So do default checks and a threshold that stopped a run. All
-// others have to pass in more than half of the valid runs,
-// like a median, and stay open if there are too few runs.
-func (g *Gate) judgeThresholds() {
-	blocked := len(g.blockers) > 0
-	for _, r := range slices.Concat(g.recs, g.invalid) {
-		for _, t := range r.Run.Thresholds {
-			if t.IsSkipped() || r.Run.IsConclusive(t) && (!blocked || mustAlwaysPass(t)) {
-				g.countThreshold(t, &r.Run)
-			}
-		}
-	}
-	for i := range g.thresholds {
-		t := &g.thresholds[i]
-		t.Passed = t.passes == t.runs || 2*t.passes > t.runs && !mustAlwaysPass(t.Threshold)
-	}
-	if blocked {
-		g.thresholds = slices.DeleteFunc(g.thresholds, func(t threshold) bool { return !t.failed() })
-	}
-}
-
-func mustAlwaysPass(t results.Threshold) bool { return t.IsLedgerCount() || t.Default || t.Aborted }
-
-func (t threshold) failed() bool { return !t.Passed && !t.IsSkipped() }
-
-// countThreshold adds the result of a threshold in one run.
-func (g *Gate) countThreshold(t results.Threshold, run *results.Run) {
-	i := slices.IndexFunc(g.thresholds, func(sum threshold) bool { return sum.Expression == t.Expression })
-	if i < 0 {
-		i = len(g.thresholds)
-		g.thresholds = append(g.thresholds, threshold{Threshold: t})
-	}
-	sum := &g.thresholds[i]
-	sum.runs++
-	if t.Passed {
-		sum.passes++
-	} else if t.Aborted || !sum.Aborted && (!t.IsSkipped() || !sum.failed()) { // a later run must not hide a worse result
-		sum.Threshold, sum.sendErrors = t, run.ExplainSendErrors()
-	}
-}
-
 // judgeMetrics compares all metrics of the baseline with the runs in one test.
 func (g *Gate) judgeMetrics() {
 	if g.base == nil {
@@ -269,8 +221,9 @@ func (g *Gate) judgeMetrics() {
 		for _, i := range unbounded[m.Name] {
 			now[i] = math.Inf(1)
 		}
-		g.metrics = append(g.metrics, metric{BaselineMetric: m, now: now})
-		all = append(all, stats.Metric{Base: m.Numbers(), Other: now, Better: m.Direction(), MinEffect: m.MinEffect})
+		ranked, vanished := g.rankVanishedWorst(&m, now)
+		g.metrics = append(g.metrics, metric{BaselineMetric: m, now: now, vanished: vanished})
+		all = append(all, stats.Metric{Base: m.Numbers(), Other: ranked, Better: m.Direction(), MinEffect: m.MinEffect})
 	}
 	effects := stats.CompareAll(all, stats.Options{MinEffect: g.opt.MinEffect, Confidence: familyConfidence, Seed: g.base.Workload.Seed})
 	for i, e := range effects {
@@ -284,6 +237,27 @@ func (g *Gate) judgeMetrics() {
 		g.blockers = append(g.blockers,
 			i18n.Sprintf("The baseline has metrics that many of these runs lack: %s.", strings.Join(names, ", ")))
 	}
+}
+
+// rankVanishedWorst gives the worst possible value to the runs that lack a metric which every run of a matching baseline
+// has. Otherwise a target could turn a regression into a better verdict by becoming too slow to be measured.
+func (g *Gate) rankVanishedWorst(m *results.BaselineMetric, now []float64) (ranked []float64, vanished int) {
+	if len(g.differences) > 0 || slices.ContainsFunc(m.Numbers(), math.IsNaN) || strings.HasSuffix(m.Name, ".drainRate") {
+		return now, 0
+	}
+
+	worst := math.Inf(1)
+	if m.Direction() == results.Higher {
+		worst = 0
+	}
+	ranked = slices.Clone(now)
+	for i, v := range now {
+		if math.IsNaN(v) {
+			ranked[i] = worst
+			vanished++
+		}
+	}
+	return ranked, vanished
 }
 
 // sameWorkloadAndTarget reports whether the runs must have the baseline's metrics. With Force, the baseline may
@@ -335,19 +309,16 @@ func countRuns(n int) i18n.Message {
 
 func count(n int) string { return locale.Count(int64(n)) }
 
-func (g *Gate) decide() {
+// baselineResult returns the verdict of the comparison with the baseline alone, or PASS without one.
+func (g *Gate) baselineResult() results.Result {
 	switch {
-	case slices.ContainsFunc(g.thresholds, threshold.failed), len(g.regressions()) > 0:
-		g.Status = Failed
-	case len(g.blockers) > 0:
-		g.Status = NotJudged
-	case g.checksNothing(), slices.ContainsFunc(g.metrics, g.isInconclusive):
-		g.Status = Inconclusive
+	case len(g.regressions()) > 0:
+		return results.ResultFail
+	case len(g.blockers) > 0, len(g.inconclusiveMetrics()) > 0:
+		return results.ResultInconclusive
 	}
+	return results.ResultPass
 }
-
-// checksNothing reports whether there is neither a threshold nor a baseline to judge by.
-func (g *Gate) checksNothing() bool { return g.base == nil && len(g.thresholds) == 0 }
 
 // minEffect returns the smallest change of a metric that counts, as a share.
 func (g *Gate) minEffect(m metric) float64 { return cmp.Or(m.MinEffect, g.opt.MinEffect) }

@@ -48,8 +48,8 @@ func TestNoisyGateIsInconclusive(t *testing.T) {
 			t.Fatal(err)
 		}
 		for form, says := range map[string]bool{
-			"the status": g.Status != Passed,
-			"the text":   strings.HasPrefix(g.Text(tty.Options{}), "Inconclusive"), "Markdown": strings.Contains(g.Markdown(), "**? Inconclusive**"),
+			"the status": g.Result != results.ResultPass,
+			"the text":   strings.HasPrefix(g.Text(tty.Options{}), "INCONCLUSIVE"), "Markdown": strings.Contains(g.Markdown(), "**? INCONCLUSIVE**"),
 			"JUnit": strings.Contains(junit.String(), `type="inconclusive"`), "the annotation": strings.HasPrefix(g.Annotations(), "::warning "),
 		} {
 			if says != c.inconclusive {
@@ -94,26 +94,26 @@ func TestGateWithCommittedBaseline(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		noise, slower float64
-		want          Status
+		want          results.Result
 	}{
-		{"unchanged", 1, 1, Passed},
-		{"50% slower", 1, 1.5, Failed},
-		{"six times as noisy", 6, 1, Inconclusive},
+		{"unchanged", 1, 1, results.ResultPass},
+		{"50% slower", 1, 1.5, results.ResultFail},
+		{"six times as noisy", 6, 1, results.ResultInconclusive},
 	} {
 		hits := 0
 		for range trials {
 			g := &Gate{l: locale.English, opt: Options{MinEffect: 0.1}, base: resample(c.noise, 1), now: resample(c.noise, c.slower)}
 			g.judgeMetrics()
 			g.decide()
-			if g.Status == c.want {
+			if g.Result == c.want {
 				hits++
 			}
-			if g.Status == Passed && (c.want != Passed || !strings.HasPrefix(g.detectableHeadline().Value, "+")) {
+			if g.Result == results.ResultPass && (c.want != results.ResultPass || !strings.HasPrefix(g.detectableHeadline().Value, "+")) {
 				t.Errorf("%s: passed with a minimum detectable change of %s", c.name, g.detectableHeadline().Value)
 			}
 		}
 		if hits < trials-1 {
-			t.Errorf("%s: status %d in %d of %d trials", c.name, c.want, hits, trials)
+			t.Errorf("%s: status %s in %d of %d trials", c.name, c.want, hits, trials)
 		}
 	}
 }

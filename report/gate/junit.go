@@ -10,6 +10,7 @@ import (
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/report/stats"
+	"rmqbench/results"
 	"rmqbench/results/i18n"
 )
 
@@ -52,8 +53,8 @@ type (
 )
 
 // JUnit writes the decision as JUnit XML, with one suite for the thresholds and one for the metrics. A reason
-// why the runs could not be judged is an error. So is an inconclusive metric if the gate as a whole is
-// inconclusive.
+// why the runs could not be judged is an error. So is a threshold that a valid run could not prove, and an
+// inconclusive metric if that keeps the comparison from passing.
 func (g *Gate) JUnit(w io.Writer) error {
 	class := locale.Clean(g.now.Workload.Name) + "." + locale.Clean(g.now.Target.Profile)
 	all := junitSuites{Name: "rmqbench gate"}
@@ -85,7 +86,7 @@ func (g *Gate) JUnit(w io.Writer) error {
 	add("thresholds", g.thresholdCases())
 	add("baseline", g.metricCases())
 	if len(all.Suites) == 0 { // a workload without thresholds, and no baseline
-		add("runs", []junitCase{{Name: "something is checked", Error: &junitOutcome{Message: g.inconclusiveReason(locale.English), Type: "inconclusive"}}})
+		add("runs", []junitCase{{Name: "can be judged"}})
 	}
 	body, err := xml.MarshalIndent(all, "", "  ")
 	if err == nil {
@@ -118,11 +119,14 @@ func (g *Gate) thresholdCases() (cases []junitCase) {
 		if t.Default {
 			c.Name += " (default)"
 		}
-		if t.IsSkipped() {
-			c.Skipped = &junitOutcome{Message: locale.English.Message(t.Message())}
-		} else if !t.Passed {
-			c.Failure = &junitOutcome{Message: t.describe(locale.English), Type: "threshold",
-				Text: strings.Join(locale.English.Sentences(t.sendErrors), " ")}
+		switch message := describeThreshold(locale.English, t); t.Result() {
+		case results.ResultFail:
+			sendErrors := strings.Join(locale.English.Sentences(t.Worst.ExplainSendErrors()), " ")
+			c.Failure = &junitOutcome{Message: message, Type: "threshold", Text: sendErrors}
+		case results.ResultInconclusive:
+			c.Error = &junitOutcome{Message: message, Type: "inconclusive"}
+		case results.ResultInvalid: // the suite of the runs has the error
+			c.Skipped = &junitOutcome{Message: message}
 		}
 		cases = append(cases, c)
 	}
@@ -137,7 +141,7 @@ func (g *Gate) metricCases() (cases []junitCase) {
 		switch {
 		case m.effect.Result == stats.Worse:
 			c.Failure = &junitOutcome{Message: m.describe(locale.English), Type: "regression", Text: values}
-		case g.isInconclusive(m) && g.Status == Inconclusive:
+		case g.isInconclusive(m) && g.isTooNoisy():
 			c.Error, open.Type = open, "inconclusive"
 		case g.isInconclusive(m):
 			c.Skipped = open
@@ -166,10 +170,10 @@ const maxAnnotations = 10
 // GitHub Actions" in its documentation.
 func (g *Gate) Annotations() string {
 	level, title := "error", "Regression of "+g.now.Workload.Name
-	switch g.Status {
-	case NotJudged:
+	switch g.Result {
+	case results.ResultInvalid, results.ResultIncomplete:
 		title = g.now.Workload.Name + " was not judged"
-	case Inconclusive:
+	case results.ResultInconclusive:
 		level, title = "warning", g.now.Workload.Name+" is inconclusive"
 	}
 	problems := g.problems(locale.English)

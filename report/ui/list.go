@@ -229,9 +229,9 @@ func (e *entry) describe(l locale.Language, run *results.Run) {
 		e.Style, e.Cells[0] = doc.StatusNeutral, doc.Plain(l.Sprintf("Running"))
 		return
 	}
-	if run.Verdict.Status != results.Valid {
+	if verdict.Result.IsRepeatable() {
 		e.Notes[3] = l.Message(run.Verdict.Cause())
-	} else if verdict.Style != results.Valid {
+	} else if verdict.Style != results.Valid || run.Verdict.SendsOnly {
 		e.Notes[3] = verdict.Sentence
 	}
 	if run.Finished.IsZero() {

@@ -62,7 +62,7 @@ func libraryRun(t *testing.T, name string) {
 	checkMessages(t, run)
 	for _, th := range run.Thresholds {
 		timed := strings.Contains(th.Expression, ".p") || strings.Contains(th.Expression, "rate") || strings.Contains(th.Expression, "catchUp") || strings.Contains(th.Expression, "Rate")
-		if !th.Passed && !th.IsSkipped() && !timed {
+		if !th.Passed && !timed {
 			t.Errorf("%s: it was %s", th.Expression, th.Actual)
 		}
 	}

@@ -2,6 +2,7 @@ package capacity
 
 import (
 	"math"
+	"slices"
 
 	"rmqbench/results/i18n"
 )
@@ -18,6 +19,8 @@ const (
 	Missed  Outcome = "missed"  // it missed at least one threshold
 	Invalid Outcome = "invalid" // not valid as a measurement: it says nothing about the target
 	Short   Outcome = "short"   // too few samples to evaluate a threshold
+
+	Inconclusive Outcome = "inconclusive" // a check is not proven, for another reason than too few samples
 )
 
 // Step is a run at one rate.
@@ -33,6 +36,8 @@ type Result struct {
 	Outcome Outcome
 	// Need is the length that a Short step should have had.
 	Need float64
+	// Violation means that a Missed step lost or damaged messages.
+	Violation bool
 }
 
 // Options bound a search. Rates are in messages per second.
@@ -99,6 +104,9 @@ func (s State) ceiling() float64 {
 // A rate is good if it has more passes than misses, and bad if it has two more misses than passes. The rate
 // that limits the result is tried once more, so that a single disturbance cannot end a search. An invalid step
 // does not count against the target. It is repeated, and if it stays invalid, the rate is unmeasurable.
+//
+// An inconclusive step counts like a miss, so that it cannot help a rate more than a miss would. If no step really
+// missed the rate, it is unmeasurable instead of bad. A single violation makes a rate bad.
 func Next(o Options, done []Result) (Step, State) {
 	s := bisection{Options: o, done: done}
 	at := s.state()
@@ -229,12 +237,18 @@ const (
 // verdictOf returns the verdict on a rate, either from its hold runs or from its other steps.
 func (s *bisection) verdictOf(rate float64, hold bool) verdict {
 	met, missed, invalid := s.count(rate, hold)
+	isOutvoted := missed-met >= missMargin || met+missed >= maxTries
+	hasViolation := slices.ContainsFunc(s.done, func(r Result) bool { return r.Rate == rate && r.Violation })
+	hasMiss := slices.ContainsFunc(s.done, func(r Result) bool { return r.Rate == rate && r.Outcome == Missed })
+
 	switch {
+	case hasViolation:
+		return bad
 	case met > missed:
 		return good
-	case missed-met >= missMargin, met+missed >= maxTries:
+	case isOutvoted && hasMiss:
 		return bad
-	case invalid >= maxInvalidTries:
+	case isOutvoted, invalid >= maxInvalidTries:
 		return unmeasurable
 	}
 	return undecided
@@ -248,7 +262,7 @@ func (s *bisection) count(rate float64, hold bool) (met, missed, invalid int) {
 		switch r.Outcome {
 		case Met:
 			met++
-		case Missed:
+		case Missed, Inconclusive:
 			missed++
 		case Invalid:
 			invalid++

@@ -134,8 +134,8 @@ func (s *Search) measureDrain(ctx context.Context) error {
 	}
 	s.observer.DrainStarting(c.Phase, step.Rate)
 	last := s.lastSendingPhase()
-	rec, _, err := s.runWorkload(ctx, s.stepOverrides(step), []string{
-		"thresholds=[]", "limits.interval=100ms",
+	rec, _, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverrides(s.loosenedDefaults()), []string{
+		"limits.interval=100ms",
 		fmt.Sprintf("phases.%s.members={%s}", c.Phase, strings.Join(away, ", ")),
 		fmt.Sprintf("phases.%s.events=[{at: %s, members: {%s}}]", last.Name, s.unscaled(last.Duration), strings.Join(back, ", ")),
 	})

@@ -272,6 +272,8 @@ type stepMonitor struct {
 	phase string
 	next  runner.Observer // may be nil
 
+	violation i18n.Message // as findViolation returns it for the finished run
+
 	masters, replicas int
 	logBytes          []int64 // BrokerState.LogBytes before and after the load
 

@@ -11,7 +11,6 @@ package capacity
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -26,6 +25,7 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
+	"rmqbench/workloads"
 	"rmqbench/workloads/runner"
 )
 
@@ -135,6 +135,7 @@ func (s *Search) stepResults() []Result {
 	for _, step := range s.record.Steps {
 		all = append(all, Result{
 			Step: Step{Rate: step.Rate, Length: step.Length, Hold: step.Hold}, Outcome: Outcome(step.Outcome), Need: step.Need,
+			Violation: step.Violation,
 		})
 	}
 	return all
@@ -184,7 +185,7 @@ func (s *Search) runSteps(ctx context.Context) error {
 // runStep runs and evaluates one step. It returns nil if the run was interrupted.
 func (s *Search) runStep(ctx context.Context, step Step) (*results.CapacityStep, error) {
 	s.observer.StepStarting(len(s.record.Steps)+1, s.record.Phase, step)
-	rec, monitor, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverride(), s.intervalOverride(step))
+	rec, monitor, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverrides(s.stepThresholds()), s.intervalOverride(step))
 	if err != nil || rec == nil {
 		return nil, err
 	}
@@ -210,6 +211,13 @@ func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Re
 	if rec, err = runner.Open(o.Out); err != nil { // a run that measured nothing has a verdict too
 		return nil, nil, errors.Join(problem, err)
 	}
+
+	monitor.violation = findViolation(job.Plan, rec)
+	if s.record.Violation.IsZero() {
+		s.record.Violation = monitor.violation
+	}
+	s.record.SendsOnly = s.record.SendsOnly || rec.Run.Verdict.SendsOnly
+
 	if (ctx.Err() != nil || job.Options.Fleet.Err() != nil) && rec.Run.Verdict.Status == results.Incomplete { // says nothing about the rate
 		cause := rec.Run.Verdict.Cause()
 		s.record.Interrupted = append(s.record.Interrupted, results.InterruptedRun{Dir: runDirName(rec), Reason: cause.Text, ReasonCode: &cause})
@@ -292,20 +300,84 @@ func (s *Search) inFlightOverrides(factor float64) (sets []string) {
 	return sets
 }
 
-// thresholdOverride replaces the workload's thresholds with the thresholds, so that the run evaluates them.
-func (s *Search) thresholdOverride() []string {
-	if len(s.config.Thresholds) == 0 {
-		return nil
-	}
-	all := []string{}
+// stepThresholds returns the thresholds that the run of a step judges besides its default checks.
+func (s *Search) stepThresholds() []workloads.Threshold {
+	var all []workloads.Threshold
 	for _, o := range s.thresholds {
 		if !o.lag {
-			all = append(all, o.Text)
+			all = append(all, o.Threshold)
 		}
 	}
-	list, _ := json.Marshal(all) // cannot fail for strings
-	text := strings.NewReplacer(`\u003c`, "<", `\u003e`, ">").Replace(string(list))
-	return []string{"thresholds=" + text}
+
+	for _, t := range s.loosenedDefaults() {
+		if !slices.ContainsFunc(all, func(o workloads.Threshold) bool { return o.Text == t.Text && o.ReplacesDefault }) {
+			all = append(all, t)
+		}
+	}
+	return append(all, s.errorLimits()...)
+}
+
+// loosenedDefaults returns the workload's thresholds that take the place of default checks. Like those, they apply to
+// every run of the search.
+func (s *Search) loosenedDefaults() []workloads.Threshold {
+	return slices.DeleteFunc(slices.Clone(s.job.Plan.Thresholds), func(t workloads.Threshold) bool { return !t.ReplacesDefault })
+}
+
+// errorLimits returns thresholds on the failed sends of the reference phase, except where the workload has loosened
+// that check. The default check averages over all phases, and a rejected message is never late, lost or in a backlog.
+func (s *Search) errorLimits() (limits []workloads.Threshold) {
+	limit := func(subject string) workloads.Threshold {
+		return workloads.Threshold{Text: fmt.Sprintf("%s.send.errorRate <= %g%%", subject, 100*maxErrorShare)}
+	}
+	loosened := workloads.Plan{Producers: s.job.Plan.Producers, Thresholds: s.loosenedDefaults()}
+	phase := findPhase(s.job.Plan, s.record.Phase)
+
+	for _, a := range phase.Arrivals {
+		if !loosened.LimitsErrors(phase.Name, a.Producer, "") {
+			limits = append(limits, limit(phase.Name+"."+a.Producer))
+		}
+	}
+	if len(limits) == len(phase.Arrivals) {
+		return []workloads.Threshold{limit(phase.Name)}
+	}
+	return limits
+}
+
+// thresholdOverrides returns the --set values that replace all thresholds of the workload, including those of its phases.
+func (s *Search) thresholdOverrides(thresholds []workloads.Threshold) []string {
+	var items []string
+	for _, t := range thresholds {
+		if item := formatThreshold(t); !slices.Contains(items, item) {
+			items = append(items, item)
+		}
+	}
+	sets := []string{"thresholds=[" + strings.Join(items, ",") + "]"}
+
+	for _, p := range s.job.Plan.Phases {
+		if slices.ContainsFunc(s.job.Plan.Thresholds, func(t workloads.Threshold) bool { return t.Phase == p.Name && !t.Default }) {
+			sets = append(sets, fmt.Sprintf("phases.%s.thresholds=[]", p.Name))
+		}
+	}
+	return sets
+}
+
+// formatThreshold returns a threshold with its options, as an item of a YAML list.
+func formatThreshold(t workloads.Threshold) string {
+	var options string
+	if t.AbortOnFail {
+		options += ", abortOnFail: true"
+	}
+	if t.AbortOnFail && t.DelayAbortEval > 0 {
+		options += fmt.Sprintf(", delayAbortEval: %dms", t.DelayAbortEval.Milliseconds())
+	}
+	if t.ReplacesDefault {
+		options += ", replacesDefault: true"
+	}
+
+	if options == "" {
+		return strconv.Quote(t.Text)
+	}
+	return fmt.Sprintf("{threshold: %q%s}", t.Text, options)
 }
 
 // recordTarget copies the machine and the topology from the first step.

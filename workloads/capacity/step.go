@@ -1,9 +1,7 @@
 package capacity
 
 import (
-	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"rmqbench/results"
@@ -30,113 +28,81 @@ func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonit
 	}
 	outcome, reason := s.stepOutcome(rec, result)
 	result.Outcome = string(outcome)
+	result.Verdict = run.Result()
+	result.Violation = !monitor.violation.IsZero()
 	result.SetReason(reason)
 	return result
 }
 
-// stepOutcome classifies a run and fills in result.Thresholds. Every outcome but Met has a reason.
+// stepOutcome derives the outcome of a step from the verdict on its run, and fills in result.Thresholds. The conditions
+// of the search that are no thresholds of the run can only make it worse. Every outcome but Met has a reason.
 func (s *Search) stepOutcome(rec *results.Record, result *results.CapacityStep) (Outcome, i18n.Message) {
 	run := &rec.Run
-	var missed, short i18n.Message
-	miss := func(t results.Threshold, consumers bool) {
-		result.OnlyConsumers = consumers && (missed.IsZero() || result.OnlyConsumers)
-		if missed.IsZero() {
-			missed = t.Miss()
-		}
-	}
+	missed := run.MissedThresholds()
+	var short i18n.Message
+
 	for _, o := range s.thresholds {
-		t, samples := s.evaluateThreshold(rec, o)
+		t, tooFew := s.evaluateThreshold(rec, o)
 		result.Thresholds = append(result.Thresholds, t)
 		switch {
-		case t.Passed:
-		case !samples.IsZero():
-			short = samples
+		case !tooFew.IsZero():
+			short = tooFew
 			result.Need = max(result.Need, s.requiredLength(rec, o, result.Length))
-		default:
-			miss(t, o.dependsOnConsumers() || t.Open)
+		case o.lag && !t.Passed:
+			missed = append(missed, t)
 		}
 	}
-	var implied []results.Threshold
-	for _, group := range s.groupsWithoutErrorLimit() {
-		implied = append(implied, s.evaluateErrorRate(rec, group))
-	}
-	for _, t := range run.MissedThresholds() {
-		if t.Default && t.IsLedgerCount() { // a rate at which messages are lost is not a capacity
-			implied = append(implied, t)
+
+	for _, t := range run.Thresholds {
+		isListed := slices.ContainsFunc(result.Thresholds, func(o results.Threshold) bool { return o.Expression == t.Expression })
+		if !isListed && (!t.Default || t.State() == results.Refuted) {
+			result.Thresholds = append(result.Thresholds, t)
 		}
 	}
-	for _, t := range append(implied, evaluateSendQueue(rec, s.record.Phase)) {
-		result.Thresholds = append(result.Thresholds, t)
-		if !t.Passed {
-			miss(t, false)
-		}
+
+	queue := evaluateSendQueue(rec, s.record.Phase)
+	result.Thresholds = append(result.Thresholds, queue)
+	if !queue.Passed {
+		missed = append(missed, queue)
 	}
-	died := slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action == results.Died })
-	switch {
-	case run.Verdict.Status == results.Incomplete && died, run.AbortedByThreshold():
-		return Missed, i18n.Coded("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
-	case run.Verdict.Status == results.Incomplete: // for example a full disk, which any rate would cause eventually
+
+	switch verdict := run.Result(); {
+	case verdict == results.ResultIncomplete: // for example a full disk, which any rate would cause eventually
 		return Invalid, i18n.Coded("step.aborted", "the run was aborted: %s", run.Verdict.Cause())
-	case run.Verdict.Status == results.Invalid && s.targetOverloaded(run):
-		return Missed, i18n.Coded("step.overloaded",
-			"the target had so many sends pending that further ones were dropped: %s", run.Verdict.Cause().Problem())
-	case run.Verdict.Status == results.Invalid:
+	case verdict == results.ResultInvalid:
 		return Invalid, run.Verdict.Cause()
-	case !missed.IsZero():
-		return Missed, missed
+	case len(missed) > 0:
+		result.OnlyConsumers = s.onlyConsumersMissed(missed)
+		return Missed, missed[0].Miss()
 	case !short.IsZero():
 		return Short, short
+	case verdict == results.ResultInconclusive:
+		return Inconclusive, run.UnknownThresholds()[0].Doubt()
 	}
 	return Met, i18n.Message{}
 }
 
-// groupsWithoutErrorLimit returns the producer groups of the phase for which no threshold limits
-// failed sends; "" stands for all groups together.
-func (s *Search) groupsWithoutErrorLimit() (groups []string) {
-	arrivals := findPhase(s.job.Plan, s.record.Phase).Arrivals
-	for _, a := range arrivals {
-		if !s.hasErrorLimit(a.Producer) {
-			groups = append(groups, a.Producer)
+// onlyConsumersMissed reports whether slow consumers alone can explain all missed thresholds.
+func (s *Search) onlyConsumersMissed(missed []results.Threshold) bool {
+	for _, t := range missed {
+		if !slices.ContainsFunc(s.thresholds, func(o threshold) bool { return o.Text == t.Expression && o.dependsOnConsumers() }) {
+			return false
 		}
 	}
-	if len(groups) == len(arrivals) {
-		return []string{""}
-	}
-	return groups
+	return true
 }
 
-// hasErrorLimit reports whether a threshold limits the failed sends of a group. A request without a reply
-// counts as one.
-func (s *Search) hasErrorLimit(group string) bool {
-	plan := workloads.Plan{Producers: s.job.Plan.Producers}
-	for _, o := range s.thresholds {
-		plan.Thresholds = append(plan.Thresholds, o.Threshold)
+// findViolation describes the first check on lost or damaged messages that a run refuted, if there is one.
+func findViolation(plan *workloads.Plan, rec *results.Record) i18n.Message {
+	for _, missed := range rec.Run.MissedThresholds() {
+		countsViolations := func(t workloads.Threshold) bool {
+			return t.Text == missed.Expression && slices.Contains(results.ViolationCounts, t.Metric)
+		}
+		if slices.ContainsFunc(plan.Thresholds, countsViolations) {
+			return i18n.Coded("step.violation", "%s in run %s", missed.Miss(), runDirName(rec))
+		}
 	}
-	return plan.LimitsErrors(s.record.Phase, group, "")
-}
-
-// evaluateErrorRate evaluates an implicit threshold: the target must not reject a group's sends. Explicit
-// thresholds may overlook rejections: p99 tolerates one in a hundred, and a rejected message is never late,
-// lost or in a backlog.
-func (s *Search) evaluateErrorRate(rec *results.Record, group string) results.Threshold {
-	t := workloads.Threshold{Phase: s.record.Phase, Group: group, Op: results.OpSend, Metric: "errorRate", Cmp: "<=",
-		Value: maxErrorShare, Unit: "ratio"}
-	of := t.Phase
-	if group != "" {
-		of += "." + group
-	}
-	t.Text = fmt.Sprintf("%s.send.errorRate <= %s%%", of, strconv.FormatFloat(100*t.Value, 'f', -1, 32))
-	return judge.Of(s.job.Plan, rec).Threshold(t)
-}
-
-// targetOverloaded reports whether a run is invalid only because messages were dropped, although the generator
-// kept its schedule and had CPU to spare. The target then responded so slowly that the thresholds are out of
-// reach.
-func (s *Search) targetOverloaded(run *results.Run) bool {
-	g := &run.Generator
-	eventFailed := slices.ContainsFunc(run.Events, func(e results.Event) bool { return e.Failed })
-	return !eventFailed && g.Dropped > 0 && g.Lateness.P99 != nil && !s.generatorLate(g) &&
-		g.MachineCPU < 0.9 && g.StealShare < 0.05
+	return i18n.Message{}
 }
 
 // generatorLate reports whether the generator fell behind its schedule, or stalled for too long.
@@ -146,19 +112,19 @@ func (s *Search) generatorLate(g *results.Generator) bool {
 		time.Duration(g.GCMaxPauseMillis*float64(time.Millisecond)) > limit
 }
 
-// evaluateThreshold evaluates one threshold. short is a reason if it failed only for lack of samples.
+// evaluateThreshold returns the result of one threshold. short is a reason if a longer step would settle it.
 func (s *Search) evaluateThreshold(rec *results.Record, o threshold) (t results.Threshold, short i18n.Message) {
 	if o.lag {
 		return s.evaluateLag(rec, o)
 	}
-	t = judge.NoSamples(o.Text)
+	t = results.Threshold{Expression: o.Text, Open: true}.WithActual(i18n.Coded("actual.unknown", "not known"))
 	for _, judged := range rec.Run.Thresholds {
 		if judged.Expression == o.Text {
 			t = judged
 		}
 	}
 	q, isPercentile := results.Percentile(o.Metric)
-	if t.Passed || !isPercentile {
+	if t.State() != results.Unknown || !isPercentile {
 		return t, i18n.Message{}
 	}
 	n := s.sampleCount(rec, o)

@@ -1,10 +1,12 @@
 package capacity
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/runner"
 )
@@ -29,54 +31,126 @@ func TestLagBounded(t *testing.T) {
 	}
 }
 
-// Rejected sends are a miss although no acknowledged message is late or lost, unless a threshold allows them.
-func TestRejectedSendsAreAMiss(t *testing.T) {
+// The run of a step judges the thresholds of the search, a limit on failed sends, and no threshold on a volume.
+func TestStepThresholds(t *testing.T) {
 	t.Parallel()
-	plan := &workloads.Plan{
-		Producers: []workloads.Producer{{Name: "shop"}, {Name: "desk", Request: true}},
-		Phases:    []workloads.Phase{{Name: "rush", Arrivals: []workloads.Arrivals{{Producer: "shop"}, {Producer: "desk"}}}},
+	const text = `producers: {shop: {}, desk: {}}
+phases: {rush: {duration: 10s, arrivals: {shop: 100/s, desk: 100/s}, thresholds: [send.rate >= 150/s, send.p99 <= 1s]}}
+thresholds: [{threshold: send.errorRate <= 5%, abortOnFail: true, delayAbortEval: 2s}]`
+	plan, err := workloads.Parse("x.yaml", []byte(text), nil)
+	if err != nil {
+		t.Fatal(err)
 	}
-	lost := threshold{Threshold: workloads.Threshold{Text: "lost == 0", Metric: "lost", Cmp: "=="}}
-	errors := func(group, op string) threshold {
-		return threshold{Threshold: workloads.Threshold{Text: "lost == 0", Group: group, Op: op, Metric: "errorRate"}}
-	}
-	for _, tt := range []struct {
-		shop, desk int64 // rejected sends
-		slos       []threshold
-		want       Outcome
-		reason     string
-	}{
-		{760, 0, []threshold{lost}, Missed, "rush.send.errorRate <= 0.1% (it was 38.0%)"},
-		{1, 0, []threshold{lost}, Met, ""},
-		{760, 760, []threshold{lost, errors("", results.OpSend)}, Met, ""},
-		{0, 760, []threshold{lost, errors("", results.OpReply)}, Met, ""},
-		{760, 0, []threshold{lost, errors("", results.OpReply)}, Missed, "rush.shop.send.errorRate <= 0.1% (it was 76.0%)"},
-		{760, 0, []threshold{lost, errors("shop", results.OpSend)}, Met, ""},
-	} {
-		sends := func(group string, planned, rejected int64) results.Operation {
-			return results.Operation{Name: results.OpSend, Group: group, Planned: planned, Count: planned - rejected, Errors: map[string]int64{"SYSTEM_BUSY": rejected}}
+	s := &Search{job: &runner.Job{Plan: plan}}
+	for _, own := range plan.Thresholds {
+		if !own.Default && !own.Def().Has(results.Volume) {
+			s.thresholds = append(s.thresholds, threshold{Threshold: own})
 		}
-		rec := &results.Record{Dir: t.TempDir(), Run: results.Run{
-			Verdict: results.Verdict{Status: results.Valid}, Thresholds: []results.Threshold{{Expression: lost.Text, Passed: true}},
-			Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{
-				sends("", 2000, tt.shop+tt.desk), sends("shop", 1000, tt.shop), sends("desk", 1000, tt.desk)}}},
-		}}
-		s := &Search{job: &runner.Job{Plan: plan}, thresholds: tt.slos, record: &results.Capacity{Phase: "rush"}}
-		if got, reason := s.stepOutcome(rec, new(results.CapacityStep)); got != tt.want || reason.Text != tt.reason {
-			t.Errorf("%d and %d refused, %+v: %s, %q; want %s, %q", tt.shop, tt.desk, tt.slos, got, reason, tt.want, tt.reason)
+	}
+	s.record = &results.Capacity{Phase: "rush"}
+
+	step, err := workloads.Parse("x.yaml", []byte(text), s.thresholdOverrides(s.stepThresholds()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, own := range step.Thresholds {
+		if !own.Default {
+			got = append(got, own.Text)
+		}
+	}
+	want := []string{"send.errorRate <= 5%", "rush.send.p99 <= 1s", "rush.send.errorRate <= 0.1%"}
+	if !slices.Equal(got, want) || step.Thresholds[0].DelayAbortEval != 2*time.Second {
+		t.Errorf("%q, want %q; the first is %+v", got, want, step.Thresholds[0])
+	}
+
+	plan.Thresholds = []workloads.Threshold{{Group: "shop", Op: results.OpSend, Metric: "errorRate", ReplacesDefault: true}}
+	if limits := s.errorLimits(); len(limits) != 1 || limits[0].Text != "rush.desk.send.errorRate <= 0.1%" {
+		t.Errorf("with a loosened check for one group: %+v", limits)
+	}
+}
+
+// The outcome of a step is the verdict on its run, also where that rests on a default check.
+func TestOutcomeFollowsVerdict(t *testing.T) {
+	t.Parallel()
+	plan := &workloads.Plan{Thresholds: []workloads.Threshold{{Text: "lost == 0", Metric: results.KindLost, Default: true}}}
+	s := &Search{job: &runner.Job{Plan: plan}, record: &results.Capacity{Phase: "rush"}}
+	for _, c := range []struct {
+		status results.Status
+		check  results.Threshold
+		want   Outcome
+	}{
+		{results.Valid, results.Threshold{Passed: true}, Met},
+		{results.Valid, results.Threshold{Open: true}, Inconclusive},
+		{results.Valid, results.Threshold{}, Missed},
+		{results.Invalid, results.Threshold{Open: true}, Invalid},
+		{results.Invalid, results.Threshold{Blame: results.PartyGenerator}, Invalid},
+		{results.Invalid, results.Threshold{}, Missed},
+		{results.Incomplete, results.Threshold{Open: true}, Invalid},
+		{results.Incomplete, results.Threshold{}, Missed},
+	} {
+		c.check.Expression = "lost == 0"
+		c.check.Default = true
+		rec := &results.Record{Run: results.Run{Verdict: results.Verdict{Status: c.status}, Thresholds: []results.Threshold{c.check}}}
+
+		got, reason := s.stepOutcome(rec, new(results.CapacityStep))
+		if got != c.want || reason.IsZero() != (got == Met) || findViolation(plan, rec).IsZero() == (got == Missed) {
+			t.Errorf("%s, %+v: %s (%s), want %s", c.status, c.check, got, reason, c.want)
 		}
 	}
 }
 
-// A run that ended because a node died is a miss. One that ended on a full disk is invalid.
-func TestIncompleteStep(t *testing.T) {
+// Whichever runs become worse, a search finds no higher rate and no better verdict.
+func TestWorseStepsNeverHelp(t *testing.T) {
 	t.Parallel()
-	s := &Search{job: &runner.Job{Plan: &workloads.Plan{Phases: []workloads.Phase{{Name: "rush"}}}}, record: &results.Capacity{Phase: "rush"}}
-	rec := &results.Record{Dir: t.TempDir(), Run: results.Run{Verdict: results.Verdict{Status: results.Incomplete, Reasons: []string{"of this"}}}}
-	for action, want := range map[string]Outcome{results.Died: Missed, "kill": Invalid} {
-		rec.Run.Faults = []results.Fault{{Action: action}}
-		if got, reason := s.stepOutcome(rec, new(results.CapacityStep)); got != want || reason.Text != "the run was aborted: of this" {
-			t.Errorf("%s: %s, %q; want %s", action, got, reason, want)
+	ladder := []Result{{Outcome: Met}, {Outcome: Inconclusive}, {Outcome: Missed}, {Outcome: Missed, Violation: true}}
+	options := Options{Start: 100, Min: 10, Max: 1600, Grow: 4, Tolerance: 0.05, Hold: 3, MaxSteps: 200}
+
+	// From limits[i] on, a run is at least as bad as ladder[i+1]. A flaky target has a violation only once at each rate.
+	search := func(limits [3]float64, isFlaky bool) (float64, results.Result) {
+		var done []Result
+		var c results.Capacity
+		for {
+			step, at := Next(options, done)
+			if at.End != Running {
+				c.Result.End = string(at.End)
+				return at.Rate, c.Verdict()
+			}
+
+			r := ladder[0]
+			isRepeated := slices.ContainsFunc(done, func(r Result) bool { return r.Rate == step.Rate })
+			for i, limit := range limits {
+				if step.Rate >= limit && !(isFlaky && isRepeated && ladder[i+1].Violation) {
+					r = ladder[i+1]
+				}
+			}
+			if r.Violation {
+				c.Violation = i18n.Plain("lost")
+			}
+			r.Step = step
+			done = append(done, r)
+		}
+	}
+
+	rates := []float64{1e9, 700, 90, 0} // from a good target to a bad one
+	for n := range 4 * 4 * 4 {
+		at := [3]int{n % 4, n / 4 % 4, n / 16}
+		limits := [3]float64{rates[at[0]], rates[at[1]], rates[at[2]]}
+		rate, verdict := search(limits, false)
+		if flakyRate, _ := search(limits, true); flakyRate != rate {
+			t.Errorf("%v: repetitions have outvoted a violation: %v, want %v", limits, flakyRate, rate)
+		}
+
+		for i := range limits {
+			worse := limits
+			worse[i] = rates[min(at[i]+1, len(rates)-1)]
+			worseRate, worseVerdict := search(worse, false)
+
+			// A search that stays below the rate of a violation cannot see it.
+			staysBelow := worseVerdict != results.ResultFail && worseRate < worse[2] && i < 2 && limits[2] > 0 && limits[2] < 1e9
+			if worseRate > rate || (verdict.WorseThan(worseVerdict) && !staysBelow) {
+				t.Errorf("%v gives %v and %s, but %v gives %v and %s", limits, rate, verdict, worse, worseRate, worseVerdict)
+			}
 		}
 	}
 }

@@ -161,7 +161,7 @@ func (j *Judge) missedByGeneratorLag(r *review) (out []i18n.Message) {
 		return nil
 	}
 	for i, t := range r.Run.Thresholds {
-		if t.Passed || t.IsSkipped() {
+		if t.State() != results.Refuted {
 			continue
 		}
 		w := &j.windows[i]
@@ -171,7 +171,7 @@ func (j *Judge) missedByGeneratorLag(r *review) (out []i18n.Message) {
 		switch {
 		case !w.generatorLag.IsZero():
 			out = append(out, w.generatorLag)
-		case !t.IsLedgerCount(): // a failed count is reported in any case
+		case w.Def().Scope != results.OfLedger || w.Def().Has(results.Volume): // a failed count is reported in any case
 			return nil
 		}
 	}

@@ -44,7 +44,7 @@ thresholds: [lost == 0, corrupt == 0, foreign == 0, disappeared == 0, acked == 2
 				t.Fatal(err)
 			}
 			for _, th := range r.Thresholds {
-				if !th.Passed && !th.IsSkipped() {
+				if th.State() == results.Refuted {
 					t.Errorf("%+v; rejections %+v", th, r.Rejections)
 				}
 			}

@@ -300,7 +300,7 @@ func (o *SeriesOptions) keptRuns(job *Options, own *results.Run) (map[int]bool, 
 		if why := SeriesDiff(own, &rec.Run); !why.IsZero() {
 			return nil, i18n.Errorf("%s holds a run of another series: it differs in %s; choose another directory with --out", dir, why)
 		}
-		if rec.Recovered || rec.Run.Result() == results.ResultIncomplete {
+		if rec.Run.Result() == results.ResultIncomplete { // a run that failed is never replaced, even if it did not finish
 			incomplete = append(incomplete, dir)
 			continue
 		}

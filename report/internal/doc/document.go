@@ -295,29 +295,31 @@ func NewThresholds(l locale.Language) *Table {
 	return &Table{Caption: l.Sprintf("Thresholds"), TextColumns: 3, HiddenHead: true, Head: l.Headings("", "Threshold", "Measured")}
 }
 
-// AddThreshold adds the row of a threshold whose result is final.
-func (t *Table) AddThreshold(l locale.Language, th results.Threshold, detail string) {
-	word := l.Sprintf("✗ failed")
+// AddThreshold adds the row of a threshold. An unknown one is highlighted only if isValid is true, because a run that
+// is not valid leaves all of them unknown.
+func (t *Table) AddThreshold(l locale.Language, th results.Threshold, isValid bool, detail string) {
 	switch {
-	case th.Passed:
-		word = l.Sprintf("✓ passed")
-	case th.IsSkipped():
-		word = l.Sprintf("– not checked")
-	case th.Open:
-		word = l.Sprintf("✗ not proven")
+	case th.State() == results.Proven:
+		t.addThresholdAs(l, l.Sprintf("✓ passed"), false, th, detail)
+	case th.State() == results.Unknown:
+		t.addThresholdAs(l, l.Sprintf("? not proven"), isValid, th, detail)
+	case th.Blame == results.PartyGenerator:
+		t.addThresholdAs(l, l.Sprintf("? missed"), true, th, detail)
+	default:
+		t.addThresholdAs(l, l.Sprintf("✗ failed"), true, th, detail)
 	}
-	t.AddThresholdAs(l, word, !th.Passed && !th.IsSkipped(), th, detail)
 }
 
-// AddThresholdAs adds the row of a threshold, with a word for its result.
-func (t *Table) AddThresholdAs(l locale.Language, word string, bad bool, th results.Threshold, detail string) {
+// addThresholdAs adds the row of a threshold, with a word for its result.
+func (t *Table) addThresholdAs(l locale.Language, word string, bad bool, th results.Threshold, detail string) {
 	name := locale.Clean(th.Expression)
 	if !th.Default {
 		t.AddIf(bad, word, name, detail)
 		return
 	}
 	t.AddIf(bad, word, l.Sprintf("%s (default)", name), detail)
-	if th.IsSkipped() || th.Passed && th.ActualCode == nil { // a pass keeps its row if it has a qualification
+	isQualifiedPass := th.Passed && th.ActualCode != nil
+	if !bad && !isQualifiedPass {
 		t.Rows[len(t.Rows)-1].foldsTo = metricOf(name)
 	}
 }

@@ -65,6 +65,7 @@ func Stalled() Spec {
 		r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{
 			"The generator was late: p99 lateness 41.2 ms, allowed 10 ms. Give it more processor time or lower the rate."}}
 		r.Thresholds[0].Passed, r.Thresholds[0].Actual = false, "812 ms"
+		r.Thresholds[0].Blame = results.PartyGenerator
 		r.Ledger.Lost, r.Ledger.Duplicated = 2, 1
 		r.Ledger.Violations = []results.Violation{
 			{Kind: "lost", Group: "orders", Producer: 3, Sequence: 71_234, Broker: "broker-a", Queue: 2, Offset: 9_120},

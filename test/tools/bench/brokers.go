@@ -192,6 +192,10 @@ func (s *series) add(round int, r *results.Record, columns []column, expected []
 	for _, t := range run.MissedThresholds() {
 		remark(fmt.Sprintf("the check `%s` failed with %s", t.Expression, t.Actual))
 	}
+	if run.Verdict.Status == results.Incomplete {
+		remark("the run failed before its end, and gives no sample")
+		return
+	}
 	s.addMeasurement(run.Started, run.Environment)
 	s.Version, s.Driver, s.Durability = run.Nodes[len(run.Nodes)-1].Version, run.Driver, run.Profile.Durability.SettingsText()
 	for _, m := range r.Metrics() {

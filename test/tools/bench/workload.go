@@ -58,7 +58,7 @@ func workloadStage(workload string, wanted ...workloadResult) stage {
 	return s
 }
 
-// runWorkload runs a workload until the run is valid, at most three times. A warm-up is one short run.
+// runWorkload runs a workload until the run says something about the target, at most three times. A warm-up is one short run.
 func (t *target) runWorkload(ctx context.Context, workload string) (*results.Record, error) {
 	o := runner.Options{
 		Workload: workload, Profile: profiles.ExternalName, Driver: wire.Name, Out: filepath.Join(t.dir, "run"),
@@ -79,7 +79,8 @@ func (t *target) runWorkload(ctx context.Context, workload string) (*results.Rec
 			return nil, err
 		}
 		record, err := job.Run(ctx, nil)
-		if err = cmp.Or(ctx.Err(), err); err != nil || record.Run.Verdict.Status == results.Valid || t.warming || attempt == 3 {
+		err = cmp.Or(ctx.Err(), err)
+		if err != nil || !record.Run.Result().IsRepeatable() || t.warming || attempt == 3 {
 			return record, err
 		}
 		fmt.Fprintf(os.Stderr, "%s on %s is repeated: %s\n", workload, t.name, record.Run.Verdict.Cause().Problem())

@@ -1,0 +1,98 @@
+package present
+
+import (
+	"slices"
+
+	"rmqbench/report/locale"
+	"rmqbench/results"
+)
+
+// Thresholds returns the thresholds of a run as reports show them. A run that is not valid proves nothing, even if it
+// was recovered from a checkpoint or stored by an older version.
+func Thresholds(run *results.Run) []results.Threshold {
+	all := slices.Clone(run.Thresholds)
+	for i, t := range all {
+		if t.Passed && run.Verdict.Status != results.Valid {
+			all[i].Passed = false
+			all[i].Open = true
+		}
+	}
+	return all
+}
+
+// ThresholdSum is the result of one threshold over several runs.
+type ThresholdSum struct {
+	results.Threshold              // as in Worst
+	Worst             *results.Run // the first run in which it has its worst result
+	Passes, Failures  int
+	Runs              int
+}
+
+// Result returns the verdict that the threshold stands for in its worst run.
+func (s ThresholdSum) Result() results.Result {
+	alone := results.Run{Thresholds: []results.Threshold{s.Threshold}}
+	switch {
+	case alone.Result() == results.ResultFail, s.Passed:
+		return alone.Result()
+	case s.Worst.Verdict.Status != results.Valid:
+		return results.ResultInvalid
+	}
+	return results.ResultInconclusive
+}
+
+// SumThresholds combines the thresholds of several runs. Each has the result of its worst run.
+func SumThresholds(recs []*results.Record) []ThresholdSum {
+	var sums []ThresholdSum
+	for _, rec := range recs {
+		for _, t := range Thresholds(&rec.Run) {
+			own := ThresholdSum{Threshold: t, Worst: &rec.Run}
+			i := slices.IndexFunc(sums, func(s ThresholdSum) bool { return s.Expression == t.Expression })
+			if i < 0 {
+				i = len(sums)
+				sums = append(sums, own)
+			}
+			sums[i].add(own)
+		}
+	}
+	return sums
+}
+
+func (s *ThresholdSum) add(one ThresholdSum) {
+	s.Runs++
+	switch one.Result() {
+	case results.ResultPass:
+		s.Passes++
+	case results.ResultFail:
+		s.Failures++
+	}
+
+	if one.Result().WorseThan(s.Result()) {
+		s.Threshold = one.Threshold
+		s.Worst = one.Worst
+	}
+}
+
+// Blame returns the words for whose fault a refuted threshold is.
+func Blame(l locale.Language, t results.Threshold) string {
+	switch t.Blame {
+	case results.PartyClient:
+		return l.Sprintf("the client's fault")
+	case results.PartyGenerator:
+		return l.Sprintf("the generator's fault")
+	}
+	return l.Sprintf("the target's fault")
+}
+
+// SendsOnly returns the sentence with which the PASS of a run begins if the run could not check delivery.
+func SendsOnly(l locale.Language) string {
+	return l.Sprintf("Passed for sends only: no message was consumed or read back.")
+}
+
+// AbridgedList lists the first few names, and counts the others.
+func AbridgedList(l locale.Language, names []string) string {
+	const shown = 3
+	if len(names) > shown+1 {
+		names = append(names[:shown:shown], l.Sprintf("%d more", len(names)-shown))
+	}
+	return l.List(names)
+}
