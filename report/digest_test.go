@@ -94,7 +94,7 @@ func crowded(status results.Status, thresholds int, passed func(int) bool) *resu
 func TestSummaryKeepsFailures(t *testing.T) {
 	t.Parallel()
 	text := Summary(crowded(results.Valid, 40, func(i int) bool { return i < 37 }), tty.Options{})
-	wantAll(t, text, "FAIL 3 of 40 thresholds failed.", "✗ failed step-37.", "✗ failed step-39.", "step-47 1,000 2 77", "4,321", "30 like this")
+	wantAll(t, text, "FAIL step-37.send.p99 <= 1ms, step-38.", "✗ failed step-37.", "✗ failed step-39.", "step-47 1,000 2 77", "4,321", "30 like this")
 	for name, all := range map[string]struct {
 		row string
 		n   int
@@ -123,8 +123,8 @@ func TestVerdict(t *testing.T) {
 		want   results.Result
 	}{
 		{results.Valid, nil, "PASS"}, {results.Valid, []results.Threshold{slow}, "FAIL"},
-		{results.Invalid, []results.Threshold{slow}, "INVALID"}, {results.Invalid, []results.Threshold{lost}, "FAIL"},
-		{results.Incomplete, []results.Threshold{lost}, "INCOMPLETE"},
+		{results.Invalid, nil, "INVALID"}, {results.Invalid, []results.Threshold{lost}, "FAIL"},
+		{results.Incomplete, nil, "INCOMPLETE"}, {results.Incomplete, []results.Threshold{lost}, "FAIL"},
 	} {
 		rec := sale(1)
 		rec.Run.Verdict.Status, rec.Run.Thresholds, rec.Run.Ledger.Lost = c.status, c.missed, 12
@@ -214,7 +214,7 @@ func TestSeriesDoesNotPassWhatOneRunDidNotCheck(t *testing.T) {
 		recs = append(recs, &results.Record{Run: results.Run{Verdict: results.Verdict{Status: results.Valid},
 			Thresholds: []results.Threshold{{Expression: "lost == 0", Default: true, Passed: checked, Open: !checked}}}})
 	}
-	if text := SeriesSummary(recs, 2, tty.Options{}); strings.Contains(text, "✓") || !strings.Contains(text, "not checked  defaults: lost") {
+	if text := SeriesSummary(recs, 2, tty.Options{}); strings.Contains(text, "✓") || !strings.Contains(text, "? not proven  lost == 0") {
 		t.Error(text)
 	}
 }

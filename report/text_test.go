@@ -125,18 +125,18 @@ func TestMissingByGroup(t *testing.T) {
 	}
 }
 
-// Only a threshold whose result is final can fail.
+// A run that did not finish can refute a threshold, but proves none.
 func TestThresholdsOfAnIncompleteRun(t *testing.T) {
 	t.Parallel()
 	run := &results.Run{Verdict: results.Verdict{Status: results.Incomplete}, Thresholds: []results.Threshold{
-		{Expression: "send.p99 <= 50ms", Passed: true}, {Expression: "receive.p99 <= 50ms"}, {Expression: "lost == 0", Open: true},
+		{Expression: "send.p99 <= 50ms", Passed: true}, {Expression: "lost == 0", Open: true},
 	}}
 	got, sentence, failed := thresholdTable(locale.English, run)
-	if failed || (&doc.Document{Thresholds: got}).Failures() != nil || !strings.Contains(sentence, "not evaluated") || got.Rows[0].Cells[0].Text != "– passing so far" || got.Rows[1].Cells[0].Text != "– failing so far" ||
-		got.Rows[2].Cells[0].Text != "– not checked" {
+	if failed || len(got.BadRows()) > 0 || !strings.Contains(sentence, "not evaluated") || got.Rows[0].Cells[0].Text != "? not proven" {
 		t.Errorf("%s %+v", sentence, got.Rows)
 	}
-	run.Thresholds[2].Open = false // a message is lost
+
+	run.Thresholds[1].Open = false // a message is lost
 	if got, _, failed := thresholdTable(locale.English, run); !failed || len((&doc.Document{Thresholds: got}).Failures().Rows) != 1 {
 		t.Errorf("%+v", got.Rows)
 	}

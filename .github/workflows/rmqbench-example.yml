@@ -29,11 +29,11 @@ jobs:
           distribution: temurin
           java-version: "17"
       - run: go build -C rmqbench -o ../bin/ ./cmd/...
-      # 98 is a run that is not valid as a measurement, 99 one that missed a threshold:
-      # the gate decides about the series as a whole.
+      # 97 is an inconclusive run, 98 one that is not valid as a measurement, 99 one that failed:
+      # the gate reports them all, and has the verdict of the worst.
       - run: |
           git worktree add --detach old origin/main
-          measure() { bin/rmqbench run flashsale.yaml --set scale=0.2 --driver wire --profile "$1" --out "$2" --quiet || [ $? = 98 -o $? = 99 ]; }
+          measure() { bin/rmqbench run flashsale.yaml --set scale=0.2 --driver wire --profile "$1" --out "$2" --quiet || [ $? = 97 -o $? = 98 -o $? = 99 ]; }
           for i in 1 3 5 7 9; do
             measure "old/$SETTINGS" "before/$i"
             measure "$SETTINGS" "now/$i"

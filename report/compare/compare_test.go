@@ -661,7 +661,7 @@ func TestLossesOverrideSpeed(t *testing.T) {
 		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "1526"}, {Expression: "acked > 1", Passed: true}}
 	}
 	c := compareRuns(t, variants...)
-	const harm = "Acknowledged messages were lost: 1,526 in 1 of 5 runs of b. Messages arrived corrupt: 2 in 1 of 5 runs of b. b's rush.send.p99 is 0."
+	const harm = "Acknowledged messages were lost: 1,526 in 1 of 5 runs of b. Messages arrived corrupt: 2 in 1 of 5 runs of b. Checks failed in 1 of 5 runs of b. b's rush.send.p99 is 0."
 	if !strings.HasPrefix(c.Conclusion(), harm) {
 		t.Errorf("the answer: %s", c.Conclusion())
 	}
@@ -806,6 +806,27 @@ func TestMatrixHasMeanAndMax(t *testing.T) {
 	for _, name := range []string{"(rush.send.mean), by", "(rush.send.max), by"} {
 		if !strings.Contains(c.Markdown(), name) {
 			t.Errorf("no matrix has %q", name)
+		}
+	}
+}
+
+// A variant is not better because its worst run failed before it had metrics.
+func TestFailedRunIsNotDropped(t *testing.T) {
+	t.Parallel()
+	fast := reporttest.RunsWithP99("b", 2, 5, 5.1, 4.9, 5, 5.05, 900)
+	fast[5].Run.Verdict.Status = results.Incomplete
+	fast[5].Run.Thresholds = []results.Threshold{{Expression: "outage.unrecovered == 0"}}
+
+	c, err := New(append(reporttest.RunsWithP99("a", 1, reporttest.QuietP99s...), fast...), Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if text := c.Markdown(); c.Result() != results.ResultFail || !strings.Contains(text, "**✗ FAIL** – Checks failed in 1 of 6 runs of b.") {
+		t.Errorf("%s:\n%s", c.Result(), text)
+	}
+	for _, d := range c.Differences() {
+		if d.Result != stats.TooFew {
+			t.Errorf("%s: %s", d.Metric.Name, d.Result)
 		}
 	}
 }

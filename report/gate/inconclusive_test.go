@@ -33,7 +33,7 @@ func TestNoisyGateIsInconclusive(t *testing.T) {
 		{"only +150% is detectable", widerP99s, widerP99s, true},
 		{"ordinary noise", ordinaryP99s, ordinaryP99s, false},
 		{"noisy, but surely not slower", reporttest.QuietP99s, []float64{8, 9.5, 9.9, 8.5, 10.1, 9}, false},
-		{"no thresholds and no baseline", nil, reporttest.QuietP99s, true},
+		{"no baseline", nil, reporttest.NoisyP99s, false},
 	} {
 		var base *results.Baseline
 		if c.before != nil {
@@ -104,7 +104,7 @@ func TestGateWithCommittedBaseline(t *testing.T) {
 		for range trials {
 			g := &Gate{l: locale.English, opt: Options{MinEffect: 0.1}, base: resample(c.noise, 1), now: resample(c.noise, c.slower)}
 			g.judgeMetrics()
-			g.decide()
+			g.Result = g.baselineResult()
 			if g.Result == c.want {
 				hits++
 			}

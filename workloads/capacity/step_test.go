@@ -25,7 +25,7 @@ func TestLagBounded(t *testing.T) {
 		"rush": {Actual: "+200 messages per second (+10.00% of arrivals)"}, "calm": {Actual: "+0 messages per second (+0.00% of arrivals)", Passed: true},
 	} {
 		got, short := (&Search{record: &results.Capacity{}}).evaluateLag(rec, threshold{lag: true, Threshold: workloads.Threshold{Phase: phase}})
-		if got.ActualCode = nil; got != want || short.Text != "" {
+		if got.Actual != want.Actual || got.Passed != want.Passed || short.Text != "" {
 			t.Errorf("%s: %+v, %s; want %+v", phase, got, short, want)
 		}
 	}
