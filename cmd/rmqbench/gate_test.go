@@ -54,13 +54,13 @@ func TestGate(t *testing.T) {
 		stdout, stderr string
 	}{
 		{[]string{before, "--baseline", base}, 0, "No regression was found.", ""},
-		{[]string{before}, 97, "Inconclusive", "no thresholds, and no --baseline"},
-		{[]string{before, "--baseline", base, "--min-effect", "0.2%"}, 97, "Inconclusive", "cannot be ruled out in rush.send.p50"},
+		{[]string{before}, 0, "There was no baseline", ""},
+		{[]string{before, "--baseline", base, "--min-effect", "0.2%"}, 97, "INCONCLUSIVE", "cannot be ruled out in rush.send.p50"},
 		{[]string{slower, "--baseline", base, "--html", page, "--junit", junit, "--markdown=" + markdown}, 99, "FAIL  rush.send.p50 is worse than the baseline", "rush.send.p50 is worse"},
 		{[]string{slower, "--baseline", base, "--markdown"}, 99, "**✗ FAIL**", "rush.send.p50 is worse"},
 		{[]string{slower, "--baseline", base, "--annotate"}, 99, "\n::error title=Regression of w::rush.send.p", "is worse"},
 		{[]string{slower, "--baseline", base, "--lang", "zh"}, 99, "FAIL  rush.send.p50", "rush.send.p50"},
-		{[]string{filepath.Join(slower, "1"), "--baseline", base}, 98, "INVALID", "cannot show a regression"},
+		{[]string{filepath.Join(slower, "1"), "--baseline", base}, 97, "INCONCLUSIVE", "cannot show a regression"},
 		{[]string{before, slower, "--baseline", base, "--min-effect", "x"}, 2, "", "--min-effect x: want a change"},
 		{[]string{before, "--baseline", filepath.Join(dir, "none.json")}, 2, "", "create it from these runs with --update"},
 		{[]string{before, "--baseline", file("old.json", strings.Replace(string(kept), "baseline/v3", "baseline/v9", 1))}, 2, "", `its schema is "rmqbench.baseline/v9"`},
@@ -76,8 +76,8 @@ func TestGate(t *testing.T) {
 		{[]string{before, "--update", "--baseline", foreign}, 2, "", "it was not changed"},
 		{[]string{before, "--baseline", base, "--min-effect", "5"}, 2, "", "--min-effect 5: want a change such as 5%"},
 		{[]string{before, "--update", "--baseline", fewer}, 0, "fewer.json", "has no line for them: rush.send.p50."},
-		{[]string{before, "--update", "--baseline", gone}, 98, "", "none of the metrics in " + gone},
-		{[]string{before, "--baseline", gone}, 98, "", "The baseline has metrics that many of these runs lack: pause.send"},
+		{[]string{before, "--update", "--baseline", gone}, 97, "", "none of the metrics in " + gone},
+		{[]string{before, "--baseline", gone}, 99, "", "it has no value in 5 of 5 runs"},
 		{[]string{filepath.Join(before, "1"), "--update", "--baseline", filepath.Join(dir, "one.json")}, 2, "", "at least two runs"},
 		{[]string{before, "--markdown=" + foreign}, 2, "", "was not made by rmqbench"},
 		{[]string{before, "--markdown=" + readme}, 2, "", "was not made by rmqbench"},
@@ -160,7 +160,7 @@ func TestGateInActions(t *testing.T) {
 	if code := s.main(t.Context()); code != exitThreshold {
 		t.Errorf("exit code %d: %s", code, errs.String())
 	}
-	if !strings.Contains(out.String(), "::error title=Regression of w::The threshold lost == 0 failed: it was 3, and passed in 0 of 5 runs.") {
+	if !strings.Contains(out.String(), "::error title=Regression of w::The threshold lost == 0 failed (the target's fault): it was 3, and passed in 0 of 5 runs.") {
 		t.Errorf("no annotation in\n%s", out.String())
 	}
 	base := filepath.Join(t.TempDir(), "base.json")

@@ -166,8 +166,7 @@ func TestBrokenPipe(t *testing.T) {
 func TestVerdictError(t *testing.T) {
 	t.Parallel()
 	missed := []results.Threshold{{Expression: "lost == 0", Actual: "1"}}
-	slow := []results.Threshold{{Expression: "rush.send.p99 <= 1ms", Actual: "2ms"}}
-	few := []results.Threshold{{Expression: "acked >= 10000", Actual: "9000"}}
+	slow := []results.Threshold{{Expression: "rush.send.p99 <= 1ms", Actual: "2ms", Blame: results.PartyGenerator}}
 	open := []results.Threshold{{Expression: "lost == 0", Actual: "0, but 1200 had not been consumed when the run ended", Open: true}}
 	tests := []struct {
 		status results.Status
@@ -178,10 +177,10 @@ func TestVerdictError(t *testing.T) {
 		{results.Valid, missed, 99},
 		{results.Invalid, missed, 99}, // a lost message is not noise
 		{results.Invalid, slow, 98},
-		{results.Invalid, few, 98},
 		{results.Invalid, open, 98},
-		{results.Valid, open, 99},
-		{results.Incomplete, missed, 1},
+		{results.Valid, open, 97},
+		{results.Incomplete, open, 1},
+		{results.Incomplete, missed, 99},
 	}
 	for _, tt := range tests {
 		err := verdictError(&results.Run{Verdict: results.Verdict{Status: tt.status}, Thresholds: tt.missed})

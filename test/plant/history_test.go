@@ -49,7 +49,10 @@ func (s *scenario) testConsistency(t *testing.T, name string) {
 	if !s.canCheck(s.check, r) {
 		want.Actual, want.Open = "not checked", true
 	}
-	if !slices.ContainsFunc(r.run.Thresholds, func(got results.Threshold) bool { got.ActualCode = nil; return got == want }) {
+	isWanted := func(got results.Threshold) bool {
+		return got.Expression == want.Expression && got.Actual == want.Actual && got.State() == want.State()
+	}
+	if !slices.ContainsFunc(r.run.Thresholds, isWanted) {
 		t.Errorf("thresholds %+v, want %+v", r.run.Thresholds, want)
 	}
 	reason := fmt.Sprintf("%s is %d;", s.check, planted)
