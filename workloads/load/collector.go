@@ -300,7 +300,7 @@ func (c *collector) finish(consumedAll []bool) *judge.Measurement {
 	measured.Run.Replication = c.samplers.slaves.summary()
 
 	// An error during the load has stopped the run, and is its cause already.
-	if err := c.out.finish(c.accounting); err != nil && !c.end.isAborted() {
+	if err := c.out.finish(c.accounting); err != nil && c.end.cause().Reason.Code != "results.writeFailed" {
 		failure := i18n.Coded("results.writeFailedAtEnd", "the final results could not be written (%v)", err)
 		evidence.Failures = append(evidence.Failures, failure.Advise("advice.space", "free disk space or choose another --out"))
 	}

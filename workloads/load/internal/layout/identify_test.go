@@ -119,7 +119,8 @@ func TestDeliveryIsComparedWithSend(t *testing.T) {
 			d := newDeliveryTest(size, c.send)
 			c.deliver(&d.received)
 
-			_, intact := d.layout.Identify(&d.received)
+			_, err := d.layout.Identify(&d.received)
+			intact := err == nil
 			if got := d.count(t, 0); got != c.want || intact != (c.want == "") {
 				t.Errorf("%s, %v bytes: counted as %q, want %q; intact: %v", name, size, got, c.want, intact)
 			}
@@ -157,8 +158,8 @@ func TestIdentifyDoesNotAllocate(t *testing.T) {
 	d := newDeliveryTest(100, func(*driver.Message) {})
 	d.received.Properties = driver.PropertyMap[string]{"region": "cn", "shop": "x"}
 
-	var intact bool
-	if n := testing.AllocsPerRun(100, func() { _, intact = d.layout.Identify(&d.received) }); n > 0 || !intact {
-		t.Errorf("%v allocations; intact: %v", n, intact)
+	var err error
+	if n := testing.AllocsPerRun(100, func() { _, err = d.layout.Identify(&d.received) }); n > 0 || err != nil {
+		t.Errorf("%v allocations: %v", n, err)
 	}
 }
