@@ -2,7 +2,7 @@
 # needs Java, which means a JDK and Maven.
 GO ?= go
 
-.PHONY: build dist image-dev test test-e2e test-java test-peers test-browser test-guides test-kubernetes test-diagnosis vet cross portable race lint bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects fuzz-short images clean
+.PHONY: build dist image-dev test test-e2e test-hostile test-java test-peers test-browser test-guides test-kubernetes test-diagnosis vet cross portable race lint bench bench-page failover compare-java compare-brokers soak sim sim-defects sim-coverage test-sim oracle oracle-defects fuzz-short images clean
 
 build: ## the programs, into bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -29,6 +29,10 @@ tagged = -vet=off -tags $(1) -run '^($(shell grep -ohE '^func Test[A-Za-z0-9_]+'
 # go test cannot tell that the programs have changed, so the suites that run them must not use its cache.
 test-e2e: ## the programs and drivers from outside, and the slow tests of the packages
 	@$(GO) test -count 1 -p 3 -timeout 20m $(call tagged,e2e)
+
+# test-e2e runs each harm with only one driver and consumer mode.
+test-hostile: ## the verdicts behind a hostile proxy, for each harm, driver and consumer mode; ONLY=discard/grpc selects, RMQBENCH=FILE tests another build
+	$(GO) test -tags e2e -count 1 -timeout 30m -run '^TestHostile/$(ONLY)' ./test/hostile -all -rmqbench '$(abspath $(RMQBENCH))'
 
 # Java's clients have fixed timeouts, which expire if more tests run at once.
 test-java: ## the interoperability tests with Apache RocketMQ's brokers, clients and tools, and docs/examples; needs Java and Python

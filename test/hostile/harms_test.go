@@ -286,24 +286,31 @@ func storeLate(number int, delay time.Duration) harm {
 	}}
 }
 
-// isFirstDeadLetter selects the first request that moves a message to the dead letter queue.
-func isFirstDeadLetter(x *exchange) bool {
-	if len(x.harmed) > 0 {
-		return false
+// noteRetries remembers the deliveries that are not the first. With maxReconsume 1, these become dead letters if they fail.
+func noteRetries(x *exchange) {
+	if !x.isDelivery() {
+		return
 	}
 
-	if x.isSend() { // orderly remoting consumers send the message themselves
-		return strings.HasPrefix(x.send.Topic, "%DLQ%") || strings.HasPrefix(x.send.Topic, "%RETRY%")
+	x.editMessages(func(_ int, m *protocol.Message) bool {
+		x.retries[strconv.FormatInt(m.PhysicalOffset, 10)] = m.ReconsumeTimes > 0
+		return true
+	})
+}
+
+// rejectFirstDeadLetter rejects the first request that moves a message to the dead letter queue.
+func rejectFirstDeadLetter(x *exchange) {
+	var isDeadLetter bool
+	switch {
+	case x.isSend(): // orderly remoting consumers send the message themselves
+		isDeadLetter = strings.HasPrefix(x.send.Topic, "%DLQ%") || strings.HasPrefix(x.send.Topic, "%RETRY%")
+	case x.request.Code == protocol.CodeConsumerSendMsgBack:
+		isDeadLetter = x.field("delayLevel") == "-1" || x.retries[x.field("offset")]
 	}
 
-	if x.request.Code != protocol.CodeConsumerSendMsgBack {
-		return false
+	if isDeadLetter && len(x.harmed) == 0 {
+		x.reject()
 	}
-
-	level, err := strconv.Atoi(x.field("delayLevel"))
-	x.check(err)
-	x.sendBacks[x.field("originMsgId")]++
-	return level < 0 || x.sendBacks[x.field("originMsgId")] > 1
 }
 
 // resetConnections closes every connection to the brokers when a message has been stored, before it is acknowledged.

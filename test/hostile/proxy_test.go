@@ -37,9 +37,8 @@ type proxy struct {
 	stored  map[int]bool     // the messages that a broker has acknowledged
 	harmed  map[int]bool     // the messages that the harm was done to; 0 stands for all other requests
 	began   time.Time        // when the harm was first done
-
-	sendBacks map[string]int // how often consumers have returned each message, by its ID
-	killed    bool           // whether a planned fault has been injected
+	retries map[string]bool  // whether a delivery was a retry, by its offset in the commit log
+	killed  bool             // whether a planned fault has been injected
 }
 
 // exchange is a request to a broker, together with its response.
@@ -66,7 +65,7 @@ type link struct {
 func newProxy(t *testing.T, h harm) *proxy {
 	return &proxy{
 		t: t, harm: h, fronts: map[string]string{}, links: map[*link]bool{}, numbers: map[string]int{},
-		offsets: map[string]int64{}, stored: map[int]bool{}, harmed: map[int]bool{}, sendBacks: map[string]int{},
+		offsets: map[string]int64{}, stored: map[int]bool{}, harmed: map[int]bool{}, retries: map[string]bool{},
 	}
 }
 

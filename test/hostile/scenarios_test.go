@@ -31,7 +31,7 @@ var (
 	binary = flag.String("rmqbench", "", "absolute `path` of the program to test, instead of the one that is built from this source")
 )
 
-func TestMain(m *testing.M) { harness.Main(m, 40) }
+func TestMain(m *testing.M) { harness.Main(m, 28) }
 
 var clients = []client{
 	{"wire", "push"}, {"wire", "pull"}, {"wire", "orderly"}, {"wire", "pop"}, {"wire", "broadcast"}, {"wire", "none"},
@@ -40,109 +40,139 @@ var clients = []client{
 	{"client-grpc", "push"}, {"client-grpc", "pull"}, {"client-grpc", "orderly"}, {"client-grpc", "pop"}, {"client-grpc", "none"},
 }
 
-// scenario is a harm, the workload that meets it, and what a user must be told.
-type scenario struct {
-	name    string
-	harm    harm
-	adjust  []func(*workload)
-	want    func(*testing.T, *outcome)
-	access  access            // default admin
-	brokers int               // default 1
-	applies func(client) bool // default all
-	quick   string            // the driver and mode that run without -all, if any
+// sample has each driver and each mode at least once.
+var sample = []client{
+	{"wire", "pop"}, {"wire", "none"}, {"client-go", "push"}, {"client-go", "broadcast"},
+	{"grpc", "orderly"}, {"grpc", "pull"}, {"client-grpc", "push"},
 }
 
-var (
-	consuming = client.hasConsumers
-	ordered   = func(c client) bool { return c.mode == "orderly" }
-	retrying  = func(c client) bool { return c.hasConsumers() && c.mode != "broadcast" }
-)
+// scenario is a harm, the workload that meets it, and what a user must be told.
+type scenario struct {
+	name      string
+	harm      harm
+	adjust    []func(*workload)
+	want      func(*testing.T, *outcome)
+	access    access            // default admin
+	brokers   int               // default 1
+	applies   func(client) bool // default all
+	isVariant bool              // another scenario runs this kind of harm with all clients, so the sample is enough
+	quick     string            // the driver and mode that run without -all, if any
+}
+
+func consuming(c client) bool   { return c.hasConsumers() }
+func ordered(c client) bool     { return c.mode == "orderly" }
+func reconsuming(c client) bool { return c.hasConsumers() && c.mode != "broadcast" }
+func notRetrying(c client) bool { return c.driver != "client-grpc" }
 
 var scenarios = []scenario{
 	{name: "healthy", adjust: with(longDrain), want: passes, quick: "client-grpc/push"},
-	{name: "healthy-client-only", access: clientOnly, adjust: with(longDrain), want: passes},
-	{name: "healthy-endpoint", access: endpointOnly, adjust: with(longDrain), want: passes, quick: "grpc/none"},
+	{name: "healthy-client-only", access: clientOnly, adjust: with(longDrain), want: passes, isVariant: true},
+	{name: "healthy-endpoint", access: endpointOnly, adjust: with(longDrain), want: passes, isVariant: true},
 
 	{name: "discard-share", harm: discard(every(10), nextOffset), want: provesLoss, quick: "grpc/pop"},
-	{name: "discard-last", harm: discard(only(messages), nextOffset), want: provesLoss, quick: "client-go/push"},
-	{name: "discard-second-half", harm: discard(after(messages/2), madeUpOffset), want: provesLoss, quick: "wire/none"},
-	{name: "discard-client-only", access: clientOnly, harm: discard(only(messages), nextOffset), want: suspectsLoss},
+	{name: "discard-last", harm: discard(only(messages), nextOffset), want: provesLoss, quick: "wire/none"},
+	{name: "discard-second-half", harm: discard(after(messages/2), madeUpOffset), want: provesLoss, isVariant: true},
+	{name: "discard-client-only", access: clientOnly, harm: discard(only(messages), nextOffset), want: suspectsLoss, isVariant: true},
 	{
 		name: "discard-endpoint", access: endpointOnly, harm: discard(every(10), madeUpOffset), want: suspectsLoss,
-		quick: "grpc/push",
+		isVariant: true, quick: "grpc/push",
 	},
-	{name: "erase", harm: erase(every(50)), want: provesLoss},
+	{name: "erase", harm: erase(every(50)), want: provesLoss, isVariant: true},
 
-	{name: "alter-body", harm: alterStored(flipLastBit), want: provesCorruption, quick: "wire/pull"},
+	{name: "alter-body", harm: alterStored(flipLastBit), adjust: with(mediumDrain), want: provesCorruption, quick: "wire/pull"},
 	{
-		name: "alter-tag", harm: alterDelivered(swapProperty("TAGS", "paid", "sent")), applies: consuming,
-		want: provesCorruption, quick: "client-go/broadcast",
+		name: "alter-tag", harm: alterDelivered(swapProperty("TAGS", "paid", "sent")), adjust: with(mediumDrain),
+		applies: consuming, want: provesCorruption, quick: "client-go/broadcast",
 	},
-	{name: "alter-keys", harm: alterStored(setProperty("KEYS", "other")), want: provesCorruption, quick: "grpc/pull"},
 	{
-		name: "alter-property", harm: alterStored(swapProperty(userProperty, "cn", "us")),
+		name: "alter-keys", harm: alterStored(setProperty("KEYS", "other")), adjust: with(mediumDrain),
+		want: provesCorruption, quick: "grpc/pull",
+	},
+	{
+		name: "alter-property", harm: alterStored(swapProperty(userProperty, "cn", "us")), adjust: with(mediumDrain),
 		want: provesCorruption, quick: "wire/pop",
 	},
-	{name: "remove-property", harm: alterDelivered(removeProperty(userProperty)), applies: consuming, want: provesCorruption},
+	{
+		name: "remove-property", harm: alterDelivered(removeProperty(userProperty)), adjust: with(mediumDrain),
+		applies: consuming, want: provesCorruption, isVariant: true,
+	},
 
 	{
 		name: "ignore-tags", harm: ignoreFilter("*", "TAGS", "paid"), adjust: with(subscribe("tags", "paid"), longDrain),
-		applies: consuming, want: failsUnlessClientFilters,
+		applies: consuming, want: failsUnlessClientFilters, isVariant: true,
 	},
 	{
 		name: "ignore-sql", harm: ignoreFilter("region <> 'none'", userProperty, "cn"),
-		adjust: with(subscribe("sql", "region = 'cn'")), applies: consuming, want: provesMisrouting, quick: "wire/push",
+		adjust: with(subscribe("sql", "region = 'cn'"), mediumDrain), applies: consuming, want: provesMisrouting, quick: "wire/push",
 	},
-	{name: "move-to-topic", harm: harm{onRequest: moveToOtherTopic}, adjust: with(twoTopics), want: fails},
+	{name: "move-to-topic", harm: harm{onRequest: moveToOtherTopic}, adjust: with(twoTopics), want: fails, isVariant: true},
 	{
-		name: "copy-to-topic", harm: harm{onRequest: copyToOtherTopic}, adjust: with(twoTopics), applies: consuming,
+		name: "copy-to-topic", harm: harm{onRequest: copyToOtherTopic}, adjust: with(twoTopics, mediumDrain), applies: consuming,
 		want: provesMisrouting, quick: "client-go/pull",
 	},
 
-	{name: "withhold-all", harm: withholdQueues(anyQueue), applies: consuming, want: doesNotPass},
+	{name: "withhold-all", harm: withholdQueues(anyQueue), applies: consuming, want: doesNotPass, isVariant: true},
 	{name: "withhold-queue", harm: withholdQueues(firstQueue), applies: consuming, want: doesNotPass, quick: "wire/broadcast"},
-	{name: "withhold-group", harm: withholdQueues(anyQueue), adjust: with(twoGroups), applies: consuming, want: doesNotPass},
-	{name: "withhold-message", harm: withholdMessages(isMiddleMessage), applies: consuming, want: doesNotPass, quick: "wire/pop"},
+	{
+		name: "withhold-group", harm: withholdQueues(anyQueue), adjust: with(twoGroups), applies: consuming,
+		want: doesNotPass, isVariant: true,
+	},
+	{name: "withhold-message", harm: withholdMessages(isEarlyMessage), applies: consuming, want: doesNotPass},
 
 	{name: "reject-last-two", harm: rejectSendsAfter(messages - 2), want: failsWithoutAccusation, quick: "wire/push"},
-	{name: "reject-half", harm: rejectHalfAfter(messages / 2), want: failsWithoutAccusation},
-	{name: "drill-reject-end", harm: rejectSendsAfter(messages - 50), adjust: with(drill), want: failsWithoutAccusation, quick: "grpc/push"},
-	{name: "drill-reject-half", harm: rejectHalfAfter(messages / 2), adjust: with(drill), want: doesNotPass},
-	{name: "black-hole", harm: swallowWhen(inSecondHalf), adjust: with(shortTimeout), want: failsWithoutAccusation},
-	{name: "reject-reads", harm: rejectWhen(isLateRead), want: doesNotPassOrAccuse, quick: "client-go/orderly"},
-	{name: "stall", harm: stall(5*time.Second, inSecondHalf), adjust: with(fewInFlight), want: failsWithoutAccusation, quick: "wire/push"},
+	{name: "reject-half", harm: rejectHalfAfter(messages / 2), want: failsWithoutAccusation, isVariant: true},
+	{name: "drill-reject-end", harm: rejectSendsAfter(messages - 50), adjust: with(drill), want: failsWithoutAccusation},
+	{name: "drill-reject-half", harm: rejectHalfAfter(messages / 2), adjust: with(drill), want: doesNotPass, isVariant: true},
+	{name: "black-hole", harm: swallowWhen(hasBegun), adjust: with(shortTimeout), want: failsWithoutAccusation, isVariant: true},
+	{name: "reject-reads", harm: rejectWhen(isLaterRead), want: doesNotPassOrAccuse, quick: "client-go/orderly"},
+	{name: "stall", harm: stall(5*time.Second, hasBegun), adjust: with(fewInFlight), want: failsWithoutAccusation, quick: "wire/push"},
 
-	{name: "kill", adjust: with(plannedKill, longDrain), want: passesIfComplete},
-	{name: "kill-for-good", harm: rejectWhen(isSendAfterKill), adjust: with(plannedKill), want: failsWithoutAccusation, quick: "wire/push"},
+	{name: "kill", adjust: with(plannedKill, mediumDrain), want: passesIfComplete, isVariant: true},
+	{
+		name: "kill-for-good", harm: rejectWhen(isSendAfterKill), adjust: with(plannedKill),
+		want: failsWithoutAccusation, quick: "wire/push",
+	},
 	{
 		name: "kill-other-rejects", harm: rejectWhen(isSendToOtherDuringKill), adjust: with(plannedKill), brokers: 2,
-		applies: func(c client) bool { return c.driver == "wire" || c.driver == "client-go" }, want: failsWithoutAccusation,
+		applies: notRetrying, want: failsWithoutAccusation, isVariant: true,
 	},
 
-	{name: "slow-responses", harm: harm{onResponse: delayResponses}, adjust: with(longDrain), want: passes, quick: "client-grpc/pop"},
 	{
-		name: "late-store", harm: storeLate(20, 2*time.Second), adjust: with(shortTimeout, strictOrder, longDrain),
+		name: "slow-responses", harm: harm{onResponse: delayResponses}, adjust: with(longDrain),
+		want: passes, quick: "client-grpc/pop",
+	},
+	{
+		name: "late-store", harm: storeLate(early, 2*time.Second), adjust: with(shortTimeout, strictOrder, longDrain),
 		applies: ordered, want: passesIfComplete, quick: "wire/orderly",
 	},
 	{
-		name: "pause-deliveries", harm: stall(6*time.Second, isLateDelivery), adjust: with(longDrain), applies: consuming,
-		want: passesIfComplete, quick: "wire/broadcast",
+		name: "pause-deliveries", harm: stall(6*time.Second, isLaterDelivery), adjust: with(longDrain), applies: consuming,
+		want: passesIfComplete,
 	},
-	{name: "hold-deliveries", harm: stall(time.Hour, isLateDelivery), applies: consuming, want: doesNotPassOrAccuse},
 	{
-		name: "reject-dead-letter", harm: rejectWhen(isFirstDeadLetter), adjust: with(poisonMessages, longDrain),
-		applies: retrying, want: passes, quick: "grpc/orderly",
+		name: "hold-deliveries", harm: stall(time.Hour, isLaterDelivery), applies: consuming,
+		want: doesNotPassOrAccuse, quick: "wire/broadcast",
 	},
-	{name: "reset", harm: resetConnections(messages / 2), adjust: with(shortTimeout, mediumDrain), want: passesIfComplete, quick: "wire/pull"},
+	{
+		name: "reject-dead-letter", harm: harm{onRequest: rejectFirstDeadLetter, onResponse: noteRetries},
+		adjust: with(poisonMessages, longDrain), applies: reconsuming, want: passes, quick: "grpc/orderly",
+	},
+	{
+		name: "reset", harm: resetConnections(early), adjust: with(mediumTimeout, mediumDrain),
+		want: passesIfComplete, quick: "wire/pull",
+	},
 }
 
-func anyQueue(int) bool                                    { return true }
-func firstQueue(queue int) bool                            { return queue == 0 }
-func isMiddleMessage(number int, _ *protocol.Message) bool { return number == messages/2 }
-func inSecondHalf(x *exchange) bool                        { return x.progress() > messages/2 }
-func isLateRead(x *exchange) bool                          { return x.isRead() && inSecondHalf(x) }
-func isLateDelivery(x *exchange) bool                      { return x.isDelivery() && inSecondHalf(x) }
-func isSendAfterKill(x *exchange) bool                     { return x.isSend() && x.killed }
+// early is a message that is sent and delivered even if the machine is too busy for the rest of the load.
+const early = 10
+
+func anyQueue(int) bool                                   { return true }
+func firstQueue(queue int) bool                           { return queue == 0 }
+func isEarlyMessage(number int, _ *protocol.Message) bool { return number == early }
+func hasBegun(x *exchange) bool                           { return x.progress() > early }
+func isLaterRead(x *exchange) bool                        { return x.isRead() && hasBegun(x) }
+func isLaterDelivery(x *exchange) bool                    { return x.isDelivery() && hasBegun(x) }
+func isSendAfterKill(x *exchange) bool                    { return x.isSend() && x.killed }
 
 // isSendToOtherDuringKill selects the first 30 messages that the surviving broker gets after the kill.
 func isSendToOtherDuringKill(x *exchange) bool {
@@ -155,9 +185,10 @@ func with(adjustments ...func(*workload)) []func(*workload) { return adjustments
 func longDrain(w *workload)   { w.drain["duration"] = "2m" }
 func mediumDrain(w *workload) { w.drain["duration"] = "15s" }
 
-func shortTimeout(w *workload) { w.producer["timeout"] = "1s" }
-func drill(w *workload)        { w.file["drill"] = true }
-func strictOrder(w *workload)  { w.file["thresholds"] = []string{"outOfOrder == 0"} }
+func shortTimeout(w *workload)  { w.producer["timeout"] = "1s" }
+func mediumTimeout(w *workload) { w.producer["timeout"] = "10s" }
+func drill(w *workload)         { w.file["drill"] = true }
+func strictOrder(w *workload)   { w.file["thresholds"] = []string{"outOfOrder == 0"} }
 
 func subscribe(key, expression string) func(*workload) {
 	return func(w *workload) { w.consumer[key] = expression }
@@ -165,7 +196,7 @@ func subscribe(key, expression string) func(*workload) {
 
 func fewInFlight(w *workload) {
 	w.producer["maxInFlight"] = 16
-	w.load["messages"] = 700
+	w.load["messages"] = 550
 }
 
 func poisonMessages(w *workload) {
@@ -182,6 +213,7 @@ func twoTopics(w *workload) {
 	producer["topic"] = secondTopic
 	delete(producer, "properties")
 	w.add("producers", "support", producer)
+	w.load["arrivals"] = object{"shop": "80/s", "support": "20/s"}
 
 	if w.file["consumers"] != nil {
 		consumer := maps.Clone(w.consumer)
@@ -200,6 +232,10 @@ func plannedKill(w *workload) {
 func (s scenario) runsWith(c client) bool {
 	if !*all {
 		return s.quick == c.driver+"/"+c.mode
+	}
+
+	if s.isVariant && !slices.Contains(sample, c) {
+		return false
 	}
 
 	isRemotingPop := c.mode == "pop" && !c.usesGRPC()
