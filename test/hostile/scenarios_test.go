@@ -65,7 +65,7 @@ func reconsuming(c client) bool { return c.hasConsumers() && c.mode != "broadcas
 func notRetrying(c client) bool { return c.driver != "client-grpc" }
 
 var scenarios = []scenario{
-	{name: "healthy", adjust: with(longDrain), want: passes, quick: "client-grpc/push"},
+	{name: "healthy", adjust: with(strictOrder, longDrain), want: passes, quick: "client-grpc/push"},
 	{name: "healthy-client-only", access: clientOnly, adjust: with(longDrain), want: passes, isVariant: true},
 	{name: "healthy-endpoint", access: endpointOnly, adjust: with(longDrain), want: passes, isVariant: true},
 
@@ -127,7 +127,7 @@ var scenarios = []scenario{
 	{name: "reject-reads", harm: rejectWhen(isLaterRead), want: doesNotPassOrAccuse, quick: "client-go/orderly"},
 	{name: "stall", harm: stall(5*time.Second, hasBegun), adjust: with(fewInFlight), want: failsWithoutAccusation, quick: "wire/push"},
 
-	{name: "kill", adjust: with(plannedKill, mediumDrain), want: passesIfComplete, isVariant: true},
+	{name: "kill", adjust: with(plannedKill, mediumDrain), want: passesIfRecovered, isVariant: true},
 	{
 		name: "kill-for-good", harm: rejectWhen(isSendAfterKill), adjust: with(plannedKill),
 		want: failsWithoutAccusation, quick: "wire/push",
@@ -138,7 +138,7 @@ var scenarios = []scenario{
 	},
 
 	{
-		name: "slow-responses", harm: harm{onResponse: delayResponses}, adjust: with(longDrain),
+		name: "slow-responses", harm: harm{onResponse: delayResponses}, adjust: with(strictOrder, longDrain),
 		want: passes, quick: "client-grpc/pop",
 	},
 	{
@@ -146,8 +146,8 @@ var scenarios = []scenario{
 		applies: ordered, want: passesIfComplete, quick: "wire/orderly",
 	},
 	{
-		name: "pause-deliveries", harm: stall(6*time.Second, isLaterDelivery), adjust: with(longDrain), applies: consuming,
-		want: passesIfComplete,
+		name: "pause-deliveries", harm: stall(6*time.Second, isLaterDelivery), adjust: with(strictOrder, longDrain),
+		applies: consuming, want: passesIfComplete,
 	},
 	{
 		name: "hold-deliveries", harm: stall(time.Hour, isLaterDelivery), applies: consuming,
@@ -158,7 +158,7 @@ var scenarios = []scenario{
 		adjust: with(poisonMessages, longDrain), applies: reconsuming, want: passes, quick: "grpc/orderly",
 	},
 	{
-		name: "reset", harm: resetConnections(early), adjust: with(mediumTimeout, mediumDrain),
+		name: "reset", harm: resetConnections(early), adjust: with(mediumTimeout, strictOrder, mediumDrain),
 		want: passesIfComplete, quick: "wire/pull",
 	},
 }
@@ -188,7 +188,14 @@ func mediumDrain(w *workload) { w.drain["duration"] = "15s" }
 func shortTimeout(w *workload)  { w.producer["timeout"] = "1s" }
 func mediumTimeout(w *workload) { w.producer["timeout"] = "10s" }
 func drill(w *workload)         { w.file["drill"] = true }
-func strictOrder(w *workload)   { w.file["thresholds"] = []string{"outOfOrder == 0"} }
+
+// strictOrder gives each key of an ordered producer many messages, and forbids disorder.
+func strictOrder(w *workload) {
+	if w.producer["ordered"] == true {
+		w.producer["keys"] = object{"kind": "uniform", "count": 10}
+		w.file["thresholds"] = []string{"outOfOrder == 0"}
+	}
+}
 
 func subscribe(key, expression string) func(*workload) {
 	return func(w *workload) { w.consumer[key] = expression }
@@ -286,6 +293,7 @@ type outcome struct {
 	client          client
 	access          access
 	harmed, stored  int64 // messages, by the proxy's log
+	storedAfterKill int64
 	hasPlannedFault bool
 }
 
@@ -315,6 +323,7 @@ func (s scenario) run(t *testing.T, c client) *outcome {
 	defer g.mu.Unlock()
 	o.harmed = int64(len(g.harmed))
 	o.stored = int64(len(g.stored))
+	o.storedAfterKill = o.stored - int64(g.storedAtKill)
 	t.Logf("the proxy harmed %d messages, and the brokers stored %d; the ledger has %+v", o.harmed, o.stored, o.Ledger)
 
 	g.requireHarm()
@@ -397,10 +406,23 @@ func passesIfComplete(t *testing.T, o *outcome) {
 	o.wantNoAccusation(t)
 
 	hasFewErrors := 100*o.Ledger.Acked >= 99*o.Ledger.Sent
-	hasAllArrived := !o.client.hasConsumers() || o.Ledger.Received >= o.stored*o.client.receivers()
-	if hasFewErrors && hasAllArrived {
+	if hasFewErrors && o.hasAllArrived() {
 		o.wantResult(t, "PASS")
 	}
+}
+
+// passesIfRecovered is for a planned fault, whose errors are expected. On a busy machine, the load may end before the broker is back.
+func passesIfRecovered(t *testing.T, o *outcome) {
+	o.wantNoAccusation(t)
+
+	hasRecovered := o.storedAfterKill >= o.Ledger.Sent/2
+	if hasRecovered && o.hasAllArrived() {
+		o.wantResult(t, "PASS")
+	}
+}
+
+func (o *outcome) hasAllArrived() bool {
+	return !o.client.hasConsumers() || o.Ledger.Received >= o.stored*o.client.receivers()
 }
 
 func provesLoss(t *testing.T, o *outcome) {

@@ -65,7 +65,7 @@ func newWorkload(c client) *workload {
 	w := &workload{
 		producer: object{
 			"topic": firstTopic, "size": "256B", "timeout": "30s", "ordered": c.mode == "orderly", "tags": []string{"paid", "sent"},
-			"keys": object{"kind": "uniform", "count": 10}, "properties": object{userProperty: []string{"cn", "us"}},
+			"keys": object{"kind": "uniform", "count": 1000}, "properties": object{userProperty: []string{"cn", "us"}},
 		},
 		consumer: object{"topic": firstTopic, "mode": c.mode},
 		load:     object{"messages": messages, "arrivals": "100/s"},
@@ -116,6 +116,8 @@ type target struct {
 	cluster    *refbroker.Cluster
 	nameServer string // of the proxy
 	dir        string
+
+	storedAtKill int // guarded by mu
 }
 
 func startTarget(t *testing.T, h harm, brokers int, withProxy bool) *target {
@@ -189,6 +191,7 @@ func (g *target) allowFaults() []string {
 		g.serveCommand("kill", func() error {
 			g.mu.Lock()
 			g.killed = true
+			g.storedAtKill = len(g.stored)
 			g.mu.Unlock()
 			return g.cluster.Kill(broker.Addr)
 		})
