@@ -16,7 +16,7 @@ var bestToWorst = []int{0, 97, 98, 1, 99}
 // shortRun is the number of messages in each run of a command that makes several.
 const shortRun = 50
 
-// command invokes rmqbench with a threshold, and returns the exit code of each of its commands.
+// command invokes rmqbench, and returns the exit codes by the names of the commands.
 type command func(g *target, w *workload, flags []string) map[string]int
 
 func runAndGate(g *target, w *workload, flags []string) map[string]int {
@@ -41,18 +41,19 @@ func capacity(g *target, w *workload, flags []string) map[string]int {
 	w.load = object{"duration": "1s", "arrivals": "100/s"}
 	g.writeFile("workload.yaml", w.encode(g.t))
 
-	code, _ := g.rmqbench(append([]string{"capacity", "workload.yaml", "--max-rate", "100/s", "--tolerance", "50%"}, flags...)...)
+	args := []string{"capacity", "workload.yaml", "--max-rate", "100/s", "--tolerance", "50%", "--outage", "0s"}
+	code, _ := g.rmqbench(append(args, flags...)...)
 	return map[string]int{"capacity": code}
 }
 
-// trial is a target with which a command must have a certain exit code, whatever the threshold.
+// trial is a command and a target.
 type trial struct {
 	name    string
 	command command
 	harm    harm
 	adjust  []func(*workload)
 	want    []int // the exit codes that are right with the loosest threshold
-	quick   bool  // whether it runs without -all
+	quick   int   // how many sets of thresholds it runs with, without -all
 }
 
 var (
@@ -63,7 +64,7 @@ var (
 
 var trials = []trial{
 	{name: "series/healthy", command: runAndGate, adjust: with(longDrain), want: passed},
-	{name: "series/errors-in-one-run", command: runAndGate, harm: rejectWhen(isHalfOfSecondRun), want: failed, quick: true},
+	{name: "series/errors-in-one-run", command: runAndGate, harm: rejectWhen(isHalfOfSecondRun), want: failed, quick: 2},
 	{name: "series/loss-in-one-run", command: runAndGate, harm: discard(only(2*shortRun), nextOffset), want: failed},
 	{
 		name: "series/stall-in-one-run", command: runAndGate, harm: stall(2*time.Second, isAfterFirstRun),
@@ -72,13 +73,13 @@ var trials = []trial{
 	{name: "series/withheld", command: runAndGate, harm: withholdQueues(firstQueue), want: notPassed},
 
 	{name: "compare/healthy", command: compare, adjust: with(longDrain), want: passed},
-	{name: "compare/errors", command: compare, harm: rejectHalfAfter(0), want: failed, quick: true},
+	{name: "compare/errors", command: compare, harm: rejectHalfAfter(0), want: failed, quick: 1},
 	{name: "compare/loss-in-one-variant", command: compare, harm: discard(only(2*shortRun), nextOffset), want: failed},
 	{name: "compare/withheld", command: compare, harm: withholdQueues(firstQueue), want: notPassed},
 
 	{name: "capacity/healthy", command: capacity, adjust: with(longDrain), want: passed},
 	{name: "capacity/errors", command: capacity, harm: rejectHalfAfter(0), want: failed},
-	{name: "capacity/loss-in-one-step", command: capacity, harm: discard(only(1), nextOffset), want: failed, quick: true},
+	{name: "capacity/loss-in-one-step", command: capacity, harm: discard(only(1), nextOffset), want: failed, quick: 1},
 	{name: "capacity/withheld", command: capacity, harm: withholdQueues(anyQueue), want: notPassed},
 }
 
@@ -104,7 +105,7 @@ func TestHostileCommands(t *testing.T) {
 	t.Parallel()
 
 	for _, tr := range trials {
-		if !*all && !tr.quick {
+		if !*all && tr.quick == 0 {
 			continue
 		}
 
@@ -137,7 +138,7 @@ func TestHostileCommands(t *testing.T) {
 func (tr trial) runWithThresholds(t *testing.T) []map[string]int {
 	codes := make([]map[string]int, len(thresholds))
 	if !*all {
-		codes = codes[:2]
+		codes = codes[:tr.quick]
 	}
 
 	var running sync.WaitGroup

@@ -28,6 +28,7 @@ type proxy struct {
 	t       *testing.T
 	harm    harm
 	workers sync.WaitGroup
+	loaded  chan struct{} // closed when the first message of the workload arrives
 
 	mu      sync.Mutex
 	fronts  map[string]string // the proxy's address for each node's address
@@ -64,7 +65,8 @@ type link struct {
 
 func newProxy(t *testing.T, h harm) *proxy {
 	return &proxy{
-		t: t, harm: h, fronts: map[string]string{}, links: map[*link]bool{}, numbers: map[string]int{},
+		t: t, harm: h, loaded: make(chan struct{}),
+		fronts: map[string]string{}, links: map[*link]bool{}, numbers: map[string]int{},
 		offsets: map[string]int64{}, stored: map[int]bool{}, harmed: map[int]bool{}, retries: map[string]bool{},
 	}
 }
@@ -230,6 +232,10 @@ func (p *proxy) handleResponse(l *link, response protocol.Command) {
 func (p *proxy) numberMessage(body []byte, properties string) int {
 	if _, ok := protocol.Property(properties, userProperty); !ok {
 		return 0
+	}
+
+	if len(p.numbers) == 0 {
+		close(p.loaded)
 	}
 
 	if p.numbers[string(body)] == 0 {

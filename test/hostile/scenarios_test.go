@@ -65,7 +65,7 @@ func reconsuming(c client) bool { return c.hasConsumers() && c.mode != "broadcas
 func notRetrying(c client) bool { return c.driver != "client-grpc" }
 
 var scenarios = []scenario{
-	{name: "healthy", adjust: with(strictOrder, longDrain), want: passes, quick: "client-grpc/push"},
+	{name: "healthy", adjust: with(strictOrder, longDrain), want: passes},
 	{name: "healthy-client-only", access: clientOnly, adjust: with(longDrain), want: passes, isVariant: true},
 	{name: "healthy-endpoint", access: endpointOnly, adjust: with(longDrain), want: passes, isVariant: true},
 
@@ -75,7 +75,7 @@ var scenarios = []scenario{
 	{name: "discard-client-only", access: clientOnly, harm: discard(only(messages), nextOffset), want: suspectsLoss, isVariant: true},
 	{
 		name: "discard-endpoint", access: endpointOnly, harm: discard(every(10), madeUpOffset), want: suspectsLoss,
-		isVariant: true, quick: "grpc/push",
+		isVariant: true,
 	},
 	{name: "erase", harm: erase(every(50)), want: provesLoss, isVariant: true},
 

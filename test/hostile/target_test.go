@@ -3,6 +3,7 @@
 package hostile
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -198,7 +199,9 @@ func (g *target) allowFaults() []string {
 		g.serveCommand("start", func() error { return g.cluster.Restart(g.t.Context(), broker.Addr) })
 	})
 
-	node := object{"name": "one", "role": "broker", "address": g.fronts[broker.Addr], "kill": command("kill"), "start": command("start")}
+	node := object{
+		"name": "one", "role": "broker", "address": g.fronts[broker.Addr], "kill": command("kill"), "start": command("start"),
+	}
 	profile := object{"name": "hostile", "kind": "external", "namesrv": []string{g.nameServer}, "nodes": []object{node}}
 	g.writeFile("profile.yaml", encode(g.t, profile))
 	return []string{"--profile", "profile.yaml"}
@@ -220,6 +223,9 @@ func (g *target) writeFile(name string, content []byte) {
 	harness.Must(g.t, os.WriteFile(filepath.Join(g.dir, name), content, 0o600))
 }
 
+// starting limits how many programs prepare their load at once. That takes most of their CPU time, and has short timeouts.
+var starting = make(chan struct{}, 4)
+
 // rmqbench runs the program to its end, and returns its exit code and its standard output. The test's log gets all output.
 func (g *target) rmqbench(args ...string) (code int, stdout string) {
 	program := *binary
@@ -232,6 +238,18 @@ func (g *target) rmqbench(args ...string) (code int, stdout string) {
 	cmd.Dir = g.dir
 	cmd.Stdout = output
 	cmd.Env = append(os.Environ(), "HOME="+g.dir) // client-go keeps the offsets of broadcast consumers there
+
+	ctx, exited := context.WithCancel(g.t.Context())
+	defer exited()
+
+	starting <- struct{}{}
+	go func() {
+		select {
+		case <-g.loaded:
+		case <-ctx.Done():
+		}
+		<-starting
+	}()
 
 	process := harness.Start(g.t, cmd)
 	err := process.AwaitExit()
