@@ -28,7 +28,7 @@ import (
 
 var (
 	all    = flag.Bool("all", false, "run each scenario with every driver and consumer mode, and not with one of them")
-	binary = flag.String("rmqbench", "", "absolute `path` of the program to test, instead of the one that is built from this source")
+	binary = flag.String("rmqbench", "", "absolute `path` of another build of rmqbench to test")
 )
 
 func TestMain(m *testing.M) { harness.Main(m, 28) }
@@ -72,7 +72,10 @@ var scenarios = []scenario{
 	{name: "discard-share", harm: discard(every(10), nextOffset), want: provesLoss, quick: "grpc/pop"},
 	{name: "discard-last", harm: discard(only(messages), nextOffset), want: provesLoss, quick: "wire/none"},
 	{name: "discard-second-half", harm: discard(after(messages/2), madeUpOffset), want: provesLoss, isVariant: true},
-	{name: "discard-client-only", access: clientOnly, harm: discard(only(messages), nextOffset), want: suspectsLoss, isVariant: true},
+	{
+		name: "discard-client-only", access: clientOnly, harm: discard(only(messages), nextOffset), want: suspectsLoss,
+		isVariant: true,
+	},
 	{
 		name: "discard-endpoint", access: endpointOnly, harm: discard(every(10), madeUpOffset), want: suspectsLoss,
 		isVariant: true,
@@ -103,7 +106,8 @@ var scenarios = []scenario{
 	},
 	{
 		name: "ignore-sql", harm: ignoreFilter("region <> 'none'", userProperty, "cn"),
-		adjust: with(subscribe("sql", "region = 'cn'"), mediumDrain), applies: consuming, want: provesMisrouting, quick: "wire/push",
+		adjust: with(subscribe("sql", "region = 'cn'"), mediumDrain), applies: consuming, want: provesMisrouting,
+		quick: "wire/push",
 	},
 	{name: "move-to-topic", harm: harm{onRequest: moveToOtherTopic}, adjust: with(twoTopics), want: fails, isVariant: true},
 	{
@@ -125,7 +129,10 @@ var scenarios = []scenario{
 	{name: "drill-reject-half", harm: rejectHalfAfter(messages / 2), adjust: with(drill), want: doesNotPass, isVariant: true},
 	{name: "black-hole", harm: swallowWhen(hasBegun), adjust: with(shortTimeout), want: failsWithoutAccusation, isVariant: true},
 	{name: "reject-reads", harm: rejectWhen(isLaterRead), want: doesNotPassOrAccuse, quick: "client-go/orderly"},
-	{name: "stall", harm: stall(5*time.Second, hasBegun), adjust: with(fewInFlight), want: failsWithoutAccusation, quick: "wire/push"},
+	{
+		name: "stall", harm: stall(5*time.Second, hasBegun), adjust: with(fewInFlight),
+		want: failsWithoutAccusation, quick: "wire/push",
+	},
 
 	{name: "kill", adjust: with(plannedKill, mediumDrain), want: passesIfRecovered, isVariant: true},
 	{
@@ -399,6 +406,10 @@ func failsWithoutAccusation(t *testing.T, o *outcome) {
 func passes(t *testing.T, o *outcome) {
 	o.wantResult(t, "PASS")
 	o.wantNoAccusation(t)
+
+	if !o.hasAllArrived() {
+		t.Errorf("received %d, although the brokers stored %d messages and offered all of them", o.Ledger.Received, o.stored)
+	}
 }
 
 // passesIfComplete is for a correct target with which a client may have errors, or may not catch up in time.
@@ -411,7 +422,8 @@ func passesIfComplete(t *testing.T, o *outcome) {
 	}
 }
 
-// passesIfRecovered is for a planned fault, whose errors are expected. On a busy machine, the load may end before the broker is back.
+// passesIfRecovered is for a planned fault, whose errors are expected. On a busy machine, the load may end before the
+// broker is back.
 func passesIfRecovered(t *testing.T, o *outcome) {
 	o.wantNoAccusation(t)
 
@@ -460,7 +472,7 @@ func provesCorruption(t *testing.T, o *outcome) {
 func provesMisrouting(t *testing.T, o *outcome) {
 	fails(t, o)
 	if o.Ledger.Misrouted == 0 || o.Ledger.Lost > 0 {
-		t.Errorf("misrouted %d and lost %d, but %d messages were misrouted and none lost", o.Ledger.Misrouted, o.Ledger.Lost, o.harmed)
+		t.Errorf("misrouted %d and lost %d, but %d were misrouted and none lost", o.Ledger.Misrouted, o.Ledger.Lost, o.harmed)
 	}
 }
 
@@ -469,7 +481,8 @@ func provesMisrouting(t *testing.T, o *outcome) {
 func failsUnlessClientFilters(t *testing.T, o *outcome) {
 	subscribed := (o.stored - o.harmed) * o.client.receivers()
 	if o.Ledger.Received+o.Ledger.Foreign+o.Ledger.Misrouted == subscribed {
-		passes(t, o)
+		o.wantResult(t, "PASS")
+		o.wantNoAccusation(t)
 		return
 	}
 	provesMisrouting(t, o)

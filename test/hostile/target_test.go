@@ -65,8 +65,9 @@ const messages = 200
 func newWorkload(c client) *workload {
 	w := &workload{
 		producer: object{
-			"topic": firstTopic, "size": "256B", "timeout": "30s", "ordered": c.mode == "orderly", "tags": []string{"paid", "sent"},
-			"keys": object{"kind": "uniform", "count": 1000}, "properties": object{userProperty: []string{"cn", "us"}},
+			"topic": firstTopic, "size": "256B", "timeout": "30s", "ordered": c.mode == "orderly",
+			"tags": []string{"paid", "sent"}, "keys": object{"kind": "uniform", "count": 1000},
+			"properties": object{userProperty: []string{"cn", "us"}},
 		},
 		consumer: object{"topic": firstTopic, "mode": c.mode},
 		load:     object{"messages": messages, "arrivals": "100/s"},
