@@ -93,9 +93,9 @@ func isHalfOfSecondRun(x *exchange) bool {
 
 // thresholds become stricter from each to the next. A healthy target meets all but the last.
 var thresholds = [][]string{
-	{"send.p50 <= 1m"},
-	{"send.p50 <= 1m", "send.errorRate <= 0.1%", "lost == 0"},
-	{"send.p50 <= 1us", "send.errorRate <= 0.1%", "lost == 0"},
+	{"send.max <= 1m"},
+	{"send.max <= 1m", "send.errorRate <= 0.1%", "lost == 0"},
+	{"send.max <= 1us", "send.errorRate <= 0.1%", "lost == 0"},
 }
 
 // A healthy target passes and a harmful one does not, so a worse target is never better. The stricter thresholds must not

@@ -61,7 +61,7 @@ type scenario struct {
 
 func consuming(c client) bool   { return c.hasConsumers() }
 func ordered(c client) bool     { return c.mode == "orderly" }
-func reconsuming(c client) bool { return c.hasConsumers() && c.mode != "broadcast" }
+func reconsuming(c client) bool { return c.mode == "push" || c.mode == "orderly" || c.mode == "pop" }
 func notRetrying(c client) bool { return c.driver != "client-grpc" }
 
 var scenarios = []scenario{
