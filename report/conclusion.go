@@ -39,8 +39,9 @@ type Conclusion struct {
 // Conclusions returns the conclusions about the questions that a run's data raise. There is at least one, and the first leads
 // every report of the run.
 //
-// What was done on purpose comes before its side effects: a fault before the backlog that it causes, and a closed
-// loop before the backlog of consumers that cannot follow it. A restart is routine, and leads only on its own.
+// An outage always comes first. Otherwise, what was done on purpose comes before its side effects: a fault before the
+// backlog that it causes, and a closed loop before the backlog of consumers that cannot follow it. A restart without an
+// outage is routine, and leads only on its own.
 func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	run := &rec.Run
 	add := func(applies bool, conclusion func(locale.Language, *results.Run) Conclusion) {
@@ -48,19 +49,17 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 			all = append(all, conclusion(l, run))
 		}
 	}
-	outage := slices.ContainsFunc(run.Faults, func(f results.Fault) bool {
-		_, measured := f.Gap[results.GapClient]
-		return measured || f.Gap[results.GapConsume] > 0
-	})
-	failure := outage && slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action != "restart" })
-	failure, outage = failure || run.Workload.Drill, outage || len(run.Outages) > 0
+	hasOutage := len(run.Outages) > 0
+	faulted := len(run.OutageTotals) > 0 && slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action != results.Died })
+	failure := faulted && slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action != "restart" })
+	leads := hasOutage || failure || run.Workload.Drill
 	backlog, stopped := largestBacklog(run)
 	_, closedLoop := fastestClosedLoop(run)
-	add(failure, outageConclusion)
+	add(leads, outageConclusion)
 	add(slices.ContainsFunc(run.Events, func(e results.Event) bool { return e.Rewind != nil }), rewindConclusion)
 	add(stopped, backlogConclusion)
 	add(run.Coverage("", results.KindOutOfOrder) == results.Checked, orderConclusion)
-	add(outage && !failure && len(run.Faults) > 0, outageConclusion)
+	add(faulted && !leads, outageConclusion)
 	add(closedLoop != nil, throughputConclusion)
 	add(backlog != nil && !stopped, backlogConclusion)
 	delayed, immediate := hasSamples(run, results.OpDelivery), hasSamples(run, results.OpReceive)
@@ -68,76 +67,65 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	add(closedLoop == nil && !run.Ledger.ConsumesOnly, latencyConclusion)
 	add(delayed && immediate, latenessConclusion)
 	add(run.Ledger.ConsumesOnly, consumptionConclusion)
-	add(outage && !failure && len(run.Faults) == 0, outageConclusion)
 	return all
 }
 
+// outageConclusion begins with the clients that had the worst outage.
 func outageConclusion(l locale.Language, run *results.Run) Conclusion {
-	producers, length := outageHeadline(l, run, l.Sprintf("Outage for producers"), results.Producers)
-	consumers, _ := outageHeadline(l, run, l.Sprintf("Outage for consumers"), results.Consumers)
-	return Conclusion{Question: QuestionOutage, Value: length, Headlines: []Headline{producers, consumers}}
+	c := Conclusion{Question: QuestionOutage, Headlines: []Headline{
+		outageHeadline(l, run, l.Sprintf("Outage for producers"), results.Producers),
+		outageHeadline(l, run, l.Sprintf("Outage for consumers"), results.Consumers),
+	}}
+
+	if worst := run.WorstOutage(func(results.Outage) bool { return true }); worst != nil {
+		c.Value = float64(worst.Millis) * 1000
+		if worst.Clients == results.Consumers {
+			slices.Reverse(c.Headlines)
+		}
+	}
+	return c
 }
 
-// outageHeadline describes the longest outage of some clients, and returns its length in microseconds.
-func outageHeadline(l locale.Language, run *results.Run, label, clients string) (Headline, float64) {
-	all := slices.DeleteFunc(slices.Clone(run.Outages), func(o results.Outage) bool { return o.Clients != clients })
-	switch totals, measured := run.OutageTotals[clients]; {
-	case len(all) > 0:
-	case len(run.Faults) > 0:
-		return gapHeadline(l, run, label, gapOf[clients])
-	case measured:
-		return Headline{Label: label, Value: l.Sprintf("none"), Note: l.Sprintf("a stall counts from %s", doc.Millis(totals.LimitMillis))}, 0
-	default:
-		return Headline{Label: label, Value: l.Sprintf("not measured"), Note: explainUnmeasuredOutage(l, run, clients)}, 0
+// outageHeadline describes the worst outage of some clients.
+func outageHeadline(l locale.Language, run *results.Run, label, clients string) Headline {
+	var count int64
+	o := run.WorstOutage(func(o results.Outage) bool {
+		if o.Clients == clients {
+			count++
+		}
+		return o.Clients == clients
+	})
+
+	totals, measured := run.OutageTotals[clients]
+	switch {
+	case o == nil && measured:
+		return Headline{Label: label, Value: l.Sprintf("none"), Note: l.Sprintf("a stall counts from %s", doc.Millis(totals.LimitMillis))}
+	case o == nil:
+		return Headline{Label: label, Value: l.Sprintf("not measured"), Note: explainUnmeasuredOutage(l, run, clients)}
 	}
-	o := slices.MaxFunc(all, func(a, b results.Outage) int { return cmp.Compare(a.Millis, b.Millis) })
-	h := Headline{Label: label, Value: o.Length(), Bad: o.Open, Note: l.Sprintf("%s, from %s on", l.Message(o.BrokerName()), doc.Millis(o.AtMillis))}
-	if f := run.FaultOf(o); f != nil {
+
+	h := Headline{Label: label, Value: o.Length(), Bad: o.Open}
+	h.Note = l.Sprintf("%s, from %s on", l.Message(o.BrokerName()), doc.Millis(o.AtMillis))
+	if f := run.FaultOf(*o); f != nil {
 		h.Note = present.FaultName(l, f)
 	}
-	if len(all) > 1 {
-		h.Note = l.Sprintf("longest of %d outages: %s", max(int64(len(all)), run.OutageTotals[clients].Count), h.Note)
+	if count > 1 {
+		h.Note = l.Sprintf("longest of %d outages: %s", max(count, totals.Count), h.Note)
 	}
-	if share, ok := clusterShare(run, o); ok && !o.Open {
+	if share, ok := clusterShare(run, *o); ok && !o.Open {
 		h.Note = l.Sprintf("cluster %s + client %s; %s", doc.Millis(share), doc.Millis(o.Millis-share), h.Note)
 	}
-	return h, float64(o.Millis) * 1000
+	return h
 }
 
 func explainUnmeasuredOutage(l locale.Language, run *results.Run, clients string) string {
 	switch {
 	case len(run.OutageTotals) == 0 && run.Verdict.Status == results.Incomplete:
 		return l.Sprintf("the run did not finish")
-	case clients == results.Producers, run.Ledger.Received == 0:
-		return l.Sprintf("no broker ever served any")
+	case clients == results.Consumers && len(run.Ledger.Groups) == 0:
+		return l.Sprintf("the workload has no consumers")
 	}
-	return l.Sprintf("needs a group without pauses, churn, events, slow or failing handlers, delays and transactions")
-}
-
-// gapHeadline describes the longest gap of faults that caused no outage, because they were short or hit only some
-// queues. It returns its length as results.Fault.Length does.
-func gapHeadline(l locale.Language, run *results.Run, label, gap string) (Headline, float64) {
-	worst, longest := 0, -1.0
-	for i := range run.Faults {
-		if length, ok := run.Faults[i].Length(gap); ok && length > longest {
-			worst, longest = i, length
-		}
-	}
-	f := &run.Faults[worst]
-	h := Headline{Label: label, Value: gapCell(f, gap).Text, Note: present.FaultName(l, f), Bad: slices.Contains(f.Open, gap)}
-	if len(run.Faults) > 1 {
-		h.Note = l.Sprintf("longest of %d faults: %s", len(run.Faults), h.Note)
-	}
-	switch ms := f.Gap[gap]; {
-	case longest < 0:
-		h.Value = l.Sprintf("not measured")
-	case h.Bad:
-		h.Note = l.Sprintf("not over when the run ended; %s", h.Note)
-	case ms > 0 && len(f.Steps) > 0 && f.Probed():
-		share := clusterMillis(f, gap)
-		h.Note = l.Sprintf("cluster %s + client %s; %s", doc.Millis(share), doc.Millis(ms-share), h.Note)
-	}
-	return h, max(0, longest)
+	return l.Sprintf("no send waits for an acknowledgement")
 }
 
 func rewindConclusion(l locale.Language, run *results.Run) Conclusion {

@@ -25,7 +25,7 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 	s := &doc.Section{ID: "faults", Title: l.Sprintf("Faults"), Brief: true}
-	gaps := doc.Table{Caption: l.Sprintf("Time until every queue was served again"), TextColumns: 2,
+	gaps := doc.Table{Caption: l.Sprintf("How long clients were not served"), TextColumns: 2,
 		Head: l.Headings("Fault", "Node", "At", "New producer", "New consumer", "Producers", "Consumers", "Missing")}
 	parts := doc.Table{Caption: l.Sprintf("What the producers waited for"), TextColumns: 1, Head: append(l.Headings("Fault"), partHeads(l)...)}
 	for i := range run.Faults[:min(len(run.Faults), maxFaultRows)] {
@@ -74,18 +74,20 @@ func gapCell(f *results.Fault, part string) doc.Cell {
 }
 
 func missingCell(f *results.Fault) doc.Cell {
-	return doc.Count(f.MissingCount).If(!f.Unread && (len(f.Steps) > 0 || f.MissingCount != 0))
+	return doc.Count(f.MissingCount).If(!f.Unread && (len(f.Steps)+len(f.Gap) > 0 || f.MissingCount != 0))
 }
 
-// noticeableGap is the shortest gap, in milliseconds, that is reported as an outage.
-const noticeableGap = 100
-
-func producersWaited(f *results.Fault) bool { return f.Gap[results.GapClient] >= noticeableGap }
+func producersWaited(f *results.Fault) bool { return f.Gap[results.GapClient] > 0 }
 
 // clusterMillis returns how much of results.GapClient or results.GapConsume was due to the cluster.
 func clusterMillis(f *results.Fault, gap string) int64 {
 	if gap == results.GapConsume {
-		return min(f.Gap[gap], f.Gap[results.GapRead]) // a new consumer waits for the cluster alone
+		// A new consumer waits for the cluster alone. The workload's consumers may have begun to wait later.
+		cluster, readable, consumed := f.Gap[results.GapRead], f.Step(results.StepReadable), f.Step(results.StepConsumed)
+		if readable != nil && consumed != nil {
+			cluster = min(cluster, f.Gap[gap]-(consumed.AfterMicros-readable.AfterMicros)/1000)
+		}
+		return max(0, min(f.Gap[gap], cluster))
 	}
 	var ms int64
 	for _, part := range results.GapParts[:clusterParts] {
@@ -96,7 +98,7 @@ func clusterMillis(f *results.Fault, gap string) int64 {
 
 // describeFault says how much of a gap was due to the cluster and how much to the clients.
 func describeFault(l locale.Language, f *results.Fault) []string {
-	if len(f.Steps) == 0 {
+	if len(f.Steps)+len(f.Gap) == 0 {
 		return l.Sentences(f.Messages())
 	}
 	what := locale.Capitalize(present.FaultName(l, f))
@@ -114,8 +116,7 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 		text = append(text, l.Sprintf("%s: the producers were still not served after %s, when they last tried.",
 			what, locale.Micros(f.Gap[results.GapClient]*1000)))
 	case !producersWaited(f):
-		text = append(text, l.Sprintf("%s: the producers were not interrupted for longer than %s.", what,
-			locale.Micros(max(1, f.Gap[results.GapClient])*1000)))
+		text = append(text, l.Sprintf("%s: the producers had no outage.", what))
 	case !f.Probed():
 		text = append(text, l.Sprintf("%s: the producers were not served for %s. How much of that was due to the cluster was not observed.",
 			what, gapCell(f, results.GapClient)))
@@ -125,10 +126,6 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 	default:
 		text = append(text, l.Sprintf("%s: the producers were not served for %s, none of which was due to the cluster.",
 			what, gapCell(f, results.GapClient)))
-	}
-	if again := f.Step(results.StepAgain); again != nil {
-		text = append(text, l.Sprintf("%s after the fault they were not served for another %s.",
-			locale.Micros(again.AfterMicros), gapCell(f, results.GapAgain)))
 	}
 	switch f.MissingCount {
 	case 0:
@@ -194,8 +191,8 @@ func faultChart(l locale.Language, f *results.Fault) *chart.Chart {
 	}
 	c := &chart.Chart{Title: l.Sprintf("%s at %s: which clients waited, and for what", present.FaultName(l, f), doc.Millis(f.AtMillis))}
 	addStepBars(c, l, f)
-	addQueueBars(c, l, f, false)
-	addQueueBars(c, l, f, true)
+	addOutageBar(c, l.Sprintf("the producers"), f, results.GapClient, results.StepAcknowledged, chart.Send)
+	addOutageBar(c, l.Sprintf("the consumers"), f, results.GapConsume, results.StepConsumed, chart.Receive)
 	if len(c.Bars) == 0 {
 		return nil
 	}
@@ -233,6 +230,13 @@ func addStepBars(c *chart.Chart, l locale.Language, f *results.Fault) {
 			c.AddBar(row, at, at+ms*1000, style)
 			at += ms * 1000
 		}
+	}
+}
+
+// addOutageBar adds an outage of the workload's clients, which ended with a step.
+func addOutageBar(c *chart.Chart, row string, f *results.Fault, gap, step string, style int) {
+	if end := f.Step(step); end != nil {
+		c.AddBar(row, end.AfterMicros-f.Gap[gap]*1000, end.AfterMicros, style)
 	}
 }
 

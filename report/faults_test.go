@@ -1,7 +1,6 @@
 package report
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -39,7 +38,7 @@ func TestFaultReport(t *testing.T) {
 			continue
 		}
 		svg := f.SVG(chart.Wide, f.Name, true)
-		for _, w := range []string{"a new producer", "a new consumer", "cluster: detect", "client: learn", "14.5 s", "sent to 8 queues of broker-a", "orders from 8 queues of broker-a"} {
+		for _, w := range []string{"a new producer", "a new consumer", "cluster: detect", "client: learn", "14.5 s", "the producers", "the consumers"} {
 			if !strings.Contains(string(svg), w) {
 				t.Errorf("the plot does not show %q", w)
 			}
@@ -62,33 +61,6 @@ func TestUnprobedFault(t *testing.T) {
 		if strings.Contains(page, claim) {
 			t.Errorf("the page says %q", claim)
 		}
-	}
-}
-
-func TestSimilarQueuesShareARow(t *testing.T) {
-	t.Parallel()
-	rows := func(gaps []results.QueueGap) []string {
-		c := &chart.Chart{}
-		addQueueBars(c, locale.English, &results.Fault{Queues: gaps}, false)
-		return c.Rows
-	}
-	var gaps []results.QueueGap
-	for q := range int64(10_000) {
-		gaps = append(gaps, results.QueueGap{Queue: fmt.Sprint("a/", q), FromMicros: q, ToMicros: 3e6 + 20*q})
-	}
-	gaps[1].ToMicros, gaps[2].ToMicros, gaps[2].Open, gaps[3].Queue = 30e6, 2.95e6, true, "b/0"
-	gaps[4].FromMicros, gaps[4].ToMicros = 14e6, 14e6+900 // not interrupted
-	if got, want := rows(gaps[:8]), []string{"sent to a/1", "sent to 5 queues", "sent to a/2"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-	if got, want := rows(gaps[5:]), []string{"sent to ≥ 9995 queues of a"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-	for i := range gaps {
-		gaps[i].FromMicros, gaps[i].ToMicros = int64(i)*1e6, int64(i+1)*1e6
-	}
-	if got := rows(gaps[:100]); len(got) != maxQueueRows || got[len(got)-1] != "sent to 93 queues of a" {
-		t.Errorf("100 different gaps have the rows %q", got)
 	}
 }
 

@@ -35,20 +35,6 @@ func (g runReport) outages(who string) (all []outage) {
 			all = append(all, outage{seconds(o.AtMillis), split, seconds(o.EndMillis()), o.Open})
 		}
 	}
-	for i := range g.Run.Faults { // one that hits only some queues, as in Kafka, has a gap but no outage
-		if f := &g.Run.Faults[i]; f.Gap[gapOf[who]] >= noticeableGap && !labelsOutage(&g.Run, f, who) {
-			from, length := f.AtMillis, f.Gap[gapOf[who]]
-			if end := f.Step(lastStepOf[who]); end != nil {
-				from += end.AfterMicros/1000 - length
-			}
-			contains := func(o results.Outage) bool { // an outage that outlasts a fault is labelled with the next one
-				return o.Clients == who && o.Broker == f.Broker && o.AtMillis <= from+length/2 && from+length/2 <= o.EndMillis()
-			}
-			if !slices.ContainsFunc(g.Run.Outages, contains) {
-				all = append(all, outage{seconds(from), math.NaN(), seconds(from + length), slices.Contains(f.Open, gapOf[who])})
-			}
-		}
-	}
 	return slices.DeleteFunc(all, func(o outage) bool { return o.to <= g.From || o.from >= g.End })
 }
 
@@ -56,22 +42,19 @@ func labelsOutage(run *results.Run, f *results.Fault, clients string) bool {
 	return slices.ContainsFunc(run.Outages, func(o results.Outage) bool { return run.FaultOf(o) == f && o.Clients == clients })
 }
 
-// By clients: the gap of a fault that corresponds to their outage, and the step that ends it.
-var (
-	gapOf      = map[string]string{results.Producers: results.GapClient, results.Consumers: results.GapConsume}
-	lastStepOf = map[string]string{results.Producers: results.StepAcknowledged, results.Consumers: results.StepConsumed}
-)
+// gapOf names, by clients, the gap of a fault that has the length of their outage.
+var gapOf = map[string]string{results.Producers: results.GapClient, results.Consumers: results.GapConsume}
 
-// clusterShare returns how many milliseconds of an outage were due to the cluster. That is known only for the first
-// outage after a fault, of the broker that was probed.
+// clusterShare returns how many milliseconds of an outage were due to the cluster. That is known only for the worst outage
+// of a fault, and only for the broker that was probed.
 func clusterShare(run *results.Run, o results.Outage) (millis int64, ok bool) {
 	f := run.FaultOf(o)
-	if f == nil || !f.Probed() || o.Broker != f.Broker && o.Broker != results.Unattributed {
+	if f == nil || !f.Probed() || (o.Broker != f.Broker && o.Broker != results.Unattributed) {
 		return 0, false
 	}
-	return min(o.Millis, clusterMillis(f, gapOf[o.Clients])), !slices.ContainsFunc(run.Outages, func(b results.Outage) bool {
-		return b.AtMillis < o.AtMillis && b.Clients == o.Clients && b.Broker == o.Broker && run.FaultOf(b) == f
-	})
+
+	worst := run.WorstOutage(func(other results.Outage) bool { return other.Clients == o.Clients && run.FaultOf(other) == f })
+	return min(o.Millis, clusterMillis(f, gapOf[o.Clients])), worst.AtMillis == o.AtMillis && worst.Broker == o.Broker
 }
 
 func outagesSection(l locale.Language, run *results.Run) *doc.Section {
@@ -79,21 +62,36 @@ func outagesSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 	return &doc.Section{ID: "outages", Title: l.Sprintf("Outages"), Brief: true, Tables: []doc.Table{*outageTable(l, run)}, Lead: []string{
-		l.Sprintf("In an outage, a broker served none of the workload's producers or consumers. Its start and its end are each uncertain by the resolution, which a higher rate improves. Missing messages were acknowledged, and in no queue after the run.")}}
+		l.Sprintf("In an outage, a broker served none of the workload's producers, or delivered nothing to a consumer group that was waiting. Its start and its end are each uncertain by the resolution, which a higher rate improves. Missing messages were acknowledged, and in no queue after the run.")}}
 }
 
 func outageTable(l locale.Language, run *results.Run) *doc.Table {
 	t := &doc.Table{Caption: l.Sprintf("Outages by broker"), TextColumns: 3,
 		Head: l.Headings("Outage for", "Broker", "Fault", "At", "Duration", "Resolution", "Missing")}
 	if len(run.Outages) > maxFaultRows {
-		t.Caption = l.Sprintf("Outages by broker (the first %d; run.json has more)", maxFaultRows)
+		t.Caption = l.Sprintf("Outages by broker (the worst %d; run.json has more)", maxFaultRows)
 	}
-	for _, o := range run.Outages[:min(len(run.Outages), maxFaultRows)] {
+
+	worstFirst := slices.SortedStableFunc(slices.Values(run.Outages), func(a, b results.Outage) int {
+		switch {
+		case a.IsWorse(b):
+			return -1
+		case b.IsWorse(a):
+			return 1
+		}
+		return 0
+	})
+	for _, o := range worstFirst[:min(len(worstFirst), maxFaultRows)] {
+		clients := l.Term(o.Clients)
+		if o.Group != "" && len(run.Ledger.Groups) > 1 {
+			clients = l.Sprintf("%s (%s)", clients, locale.Clean(o.Group))
+		}
+
 		fault := locale.None
 		if f := run.FaultOf(o); f != nil {
 			fault = l.Term(f.Action)
 		}
-		t.AddIf(o.Open || o.Missing != nil && *o.Missing > 0, l.Term(o.Clients), l.Message(o.BrokerName()), fault, doc.Millis(o.AtMillis),
+		t.AddIf(o.Open || o.Missing != nil && *o.Missing > 0, clients, l.Message(o.BrokerName()), fault, doc.Millis(o.AtMillis),
 			doc.Millis(o.Millis).WithText(o.Length()), doc.Millis(o.ResolutionMillis), doc.Optional(o.Missing, doc.Count))
 	}
 	return t

@@ -13,9 +13,9 @@ type Fault struct {
 	Action   string `json:"action"` // kill, stop, freeze, …, or Died
 	Target   string `json:"target"` // as the workload names it: a node, or a role
 	AtMillis int64  `json:"atMillis"`
-	// Gap holds how many milliseconds clients were not served, in total and in parts. The totals are server, read, client,
-	// consume, total and again. The parts, which add up to client, are detect, elect, switch, publish, connect, learn and
-	// acknowledge.
+	// Gap holds how many milliseconds clients were not served, in total and in parts. The totals are server, read, client
+	// and consume. The last two are the lengths of the fault's worst outages for producers and for consumers, or 0 if the
+	// fault began none. The parts, which add up to client, are detect, elect, switch, publish, connect, learn and acknowledge.
 	Gap map[string]int64 `json:"gap"`
 	// Open names the total gaps that were still open when the observation ended. In Gap, these gaps last until the end of
 	// the observation.
@@ -27,8 +27,7 @@ type Fault struct {
 	ForMillis int64  `json:"forMillis,omitempty"`
 	Ready     int    `json:"ready,omitempty"` // replicas that were eligible as master at that moment
 
-	Steps  []FaultStep `json:"steps,omitempty"`  // the steps of recovery that were observed, in order
-	Queues []QueueGap  `json:"queues,omitempty"` // what the workload's clients saw, per queue
+	Steps []FaultStep `json:"steps,omitempty"` // the steps of recovery that were observed, in order
 	// MissingCount counts the messages that were acknowledged before the fault, but were in no queue at the end.
 	MissingCount int64     `json:"missingCount,omitempty"`
 	Missing      []Missing `json:"missing,omitempty"` // the first hundred missing messages
@@ -50,17 +49,15 @@ const (
 	GapPublish     = "publish"     // until the name servers show the new master
 	GapConnect     = "connect"     // until a new client is served
 	GapLearn       = "learn"       // until the workload's clients send to the new master
-	GapAcknowledge = "acknowledge" // until the workload's clients are served in every queue
+	GapAcknowledge = "acknowledge" // until the workload's clients are served
 )
 
 // Total gaps.
 const (
 	GapServer  = "server"  // for a client that fetches the route and reconnects for every send
 	GapRead    = "read"    // for a new consumer, until it can read what was sent since the fault
-	GapClient  = "client"  // for the workload's clients, until each queue has acknowledgements again
-	GapConsume = "consume" // until each queue is consumed again
-	GapTotal   = "total"   // no acknowledgement in any queue of any broker
-	GapAgain   = "again"   // a second, later gap for the workload's clients; see StepAgain
+	GapClient  = "client"  // the fault's worst outage for producers
+	GapConsume = "consume" // the fault's worst outage for consumers
 )
 
 // GapParts lists the parts in the order of time.
@@ -75,16 +72,15 @@ const (
 	StepPublished    = "published"    // the name servers show the new master
 	StepServed       = "served"       // a new client is served
 	StepLearned      = "learned"      // one of the workload's clients sends to the new master
-	StepAcknowledged = "acknowledged" // the workload's clients are served in every queue
+	StepAcknowledged = "acknowledged" // the workload's clients are served
 	StepReadable     = "readable"     // a new consumer can read what was sent since the fault
-	StepConsumed     = "consumed"     // messages are consumed from every queue
-	StepAgain        = "again"        // the workload's clients stop being served again
+	StepConsumed     = "consumed"     // the workload's consumers are served
 	StepLed          = "led"          // the controllers have a new leader
 )
 
 // FaultStep is one observed step of the recovery from a fault.
 type FaultStep struct {
-	// Name is silent, detected, elected, switched, published, served, readable, learned, acknowledged, consumed, again or led.
+	// Name is silent, detected, elected, switched, published, served, readable, learned, acknowledged, consumed or led.
 	Name string `json:"name"`
 	// AfterMicros is the time from the fault until the step was seen, by the generator's
 	// clock. The step may have happened up to UncertainMicros earlier.
@@ -93,22 +89,6 @@ type FaultStep struct {
 	Source          string `json:"source"` // where it was observed: "controller", "name server", "new client", "clients"
 	Detail          string `json:"detail,omitempty"`
 }
-
-// MaxQueueGaps bounds Fault.Queues; the longest gaps are kept.
-const MaxQueueGaps = 128
-
-// QueueGap is the longest time after a fault in which clients waited for a queue and no client was served.
-type QueueGap struct {
-	Group string `json:"group"` // consumer group; empty for sends
-	Queue string `json:"queue"` // "broker-a/3"
-	// FromMicros and ToMicros are relative to the time of the fault.
-	FromMicros int64 `json:"fromMicros"`
-	ToMicros   int64 `json:"toMicros"`
-	Open       bool  `json:"open,omitempty"` // the gap had not ended when the observation ended
-}
-
-// Millis returns the length of the gap.
-func (q *QueueGap) Millis() int64 { return (q.ToMicros - q.FromMicros) / 1000 }
 
 // Missing is an acknowledged message that is gone.
 type Missing struct {

@@ -9,19 +9,23 @@ import (
 // MaxOutages bounds Run.Outages; the longest are kept.
 const MaxOutages = 1000
 
-// Outage is a time in which a broker served none of the workload's producers, or none of its consumers. Outages are derived
-// from what the clients observed, regardless of the cause.
+// Outage is a time in which a broker served none of the workload's producers, or delivered nothing to a consumer group that
+// was waiting. Outages are derived from what the clients observed, regardless of the cause.
 type Outage struct {
-	Clients  string `json:"clients"` // producers or consumers
-	Broker   string `json:"broker"`  // "unattributed" if the driver does not report the broker
+	Clients  string `json:"clients"`         // producers or consumers
+	Broker   string `json:"broker"`          // "unattributed" if the driver does not report the broker
+	Group    string `json:"group,omitempty"` // the consumer group that waited; absent if several groups waited
 	AtMillis int64  `json:"atMillis"`
 	Millis   int64  `json:"millis"`
 	// ResolutionMillis is the uncertainty of the start and of the end, which is the time in which no client tried the
 	// broker.
 	ResolutionMillis int64 `json:"resolutionMillis"`
-	Open             bool  `json:"open,omitempty"`  // the end was not observed, so Millis is a lower bound
-	Fault            *int  `json:"fault,omitempty"` // the index in Run.Faults of the fault that was in effect
-	// Unrecovered is set if the broker never served these clients again. Other open outages ended during a pause of the load.
+	// ResumedMillis is when the send was called whose acknowledgement ended an outage for producers.
+	ResumedMillis int64 `json:"resumedMillis,omitempty"`
+	Open          bool  `json:"open,omitempty"`  // the end was not observed, so Millis is a lower bound
+	Fault         *int  `json:"fault,omitempty"` // the index in Run.Faults of the fault that began it
+	// Unrecovered is set if the broker never served these clients again, although they had demand. Other open outages
+	// ended while the clients had none.
 	Unrecovered bool `json:"unrecovered,omitempty"`
 	// Missing counts the messages that were acknowledged before the outage ended, but were in no queue after the run.
 	// Missing is nil for consumers, and if the topics were not read back.
@@ -74,6 +78,24 @@ func (o Outage) BeginEvent() LiveEvent {
 func (o Outage) EndEvent() LiveEvent {
 	return LiveEvent{AtMillis: o.EndMillis(), Kind: LiveServed, Subject: o.Clients, Outage: o.Millis, Detail: &o,
 		Message: i18n.Coded("outage.ended", "%s are served again by %s after an outage of %s", i18n.Term(o.Clients), o.BrokerName(), o.Length())}
+}
+
+// IsWorse reports whether o is worse than another outage: it did not end and the other did, or else it is longer.
+func (o Outage) IsWorse(other Outage) bool {
+	if o.Open != other.Open {
+		return o.Open
+	}
+	return o.Millis > other.Millis
+}
+
+// WorstOutage returns the worst of the outages that match, or nil.
+func (r *Run) WorstOutage(matches func(Outage) bool) (worst *Outage) {
+	for i, o := range r.Outages {
+		if matches(o) && (worst == nil || o.IsWorse(*worst)) {
+			worst = &r.Outages[i]
+		}
+	}
+	return worst
 }
 
 // FaultOf returns the fault that labels an outage, or nil.

@@ -211,7 +211,7 @@ var storedTerms = []string{
 func (s *sourceTexts) addTerms() {
 	words := []string{
 		results.StepSilent, results.StepDetected, results.StepElected, results.StepSwitched, results.StepPublished, results.StepServed, results.StepLearned,
-		results.StepAcknowledged, results.StepReadable, results.StepConsumed, results.StepAgain, results.StepLed, "controllers",
+		results.StepAcknowledged, results.StepReadable, results.StepConsumed, results.StepLed, "controllers",
 		results.KindLost, results.KindDuplicated, results.KindOutOfOrder, results.KindCorrupt, results.KindForeign, results.KindUnsubscribed, results.KindVisible,
 		results.KindEarly, results.KindNotReplayed, "failed (kind not known)", faults.Master,
 	}

@@ -67,9 +67,8 @@ var failover = results.Fault{
 	Action: "kill", Target: "master of broker-a", Node: "broker-a-1", Broker: "broker-a", Role: "master", AtMillis: 12_000, ForMillis: 10_000,
 	Gap: map[string]int64{
 		"detect": 200, "elect": 50, "switch": 50, "publish": 100, "learn": 6590, "acknowledge": 10,
-		"server": 400, "read": 430, "client": 7000, "consume": 7200, "total": 7000,
+		"server": 400, "read": 430, "client": 7000, "consume": 7200,
 	},
-	Queues: []results.QueueGap{{Queue: "broker-a/0", ToMicros: 7e6}, {Group: "orders", Queue: "broker-a/0", ToMicros: 7.2e6}},
 }
 
 // sampleSearch returns a capacity search that found a rate.

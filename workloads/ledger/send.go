@@ -85,6 +85,7 @@ func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
 				v.excuseIfSkipped(seq, at)
 			}
 		}
+		v.sampleAck(seq, at.Broker, e.dueStep)
 		subscribed = true
 		v.expected += boolToInt(!v.filterUnknown)
 	}

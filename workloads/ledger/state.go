@@ -149,6 +149,8 @@ type subscriber struct {
 	reviveUntil   int64         // Unix nanoseconds until which messages popped before the last event may be revived
 
 	heldBack heldBack
+	waits    waitState
+	waitStep int64 // the first due step that Ledger.Waits has not passed
 
 	hasSkipped     bool  // some rewind went forward
 	event          int64 // number of the last event
@@ -227,6 +229,8 @@ type subscription struct {
 	sentAtRewind *int64                  // account.next at the last rewind; the rewind cannot have skipped later messages
 	excused      SequenceSet             // outstanding, but skipped by a rewind
 	unverified   SequenceSet             // counted as received, but the checks of a first delivery wait for the watermark
+
+	lastAcked []int64 // by broker: the last message of this round that is to be sampled, or -1; see waits.go
 
 	furtherRetries      map[int64]int // how often the handler failed again before the first retry arrived
 	allowedRedeliveries SequenceSet   // POP messages revived after the event that ends at allowedUntil

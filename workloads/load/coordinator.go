@@ -256,7 +256,7 @@ func (co *coordinator) conclude(ctx context.Context) *results.Run {
 		run.Faults = append(run.Faults, *co.nodeDeath)
 	}
 	run.Outages, run.OutageTotals = outages, totals
-	labelOutages(run)
+	failover.Attribute(run)
 	co.generators.describeClocks(co.clock, run.Generators)
 	for _, g := range co.groups {
 		evidence.WaitedInVain = append(evidence.WaitedInVain, co.waitedInVain(g))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
@@ -12,8 +11,8 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
-	"rmqbench/workloads"
 	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/accounting"
 	"rmqbench/workloads/load/internal/failover"
 )
 
@@ -62,8 +61,6 @@ func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
 const (
 	probeTopic = "scout"
 	faultLead  = 500 * time.Millisecond // how long before a fault the cluster is watched
-	// recoveryQuietPeriod is how long a fault is watched after it is over and every client is served.
-	recoveryQuietPeriod = 5 * time.Second
 	// failoverReadyTimeout bounds the wait for an in-sync slave before a fault of a master.
 	failoverReadyTimeout = time.Minute
 	faultPollInterval    = 50 * time.Millisecond
@@ -143,6 +140,7 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 		stop()
 		return err
 	}
+	co.collector.view(func(a *accounting.Aggregator) { a.AddFault(target.Broker, effect.At.Sub(co.clock.Start)) })
 	live := &liveFault{action: string(f.Action), node: target.Name}
 	co.live.beginFault(live, target.Role, effect.At.Sub(co.clock.Start))
 	if err = effect.Over(ctx); err == nil {
@@ -163,7 +161,7 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 		if err != nil {
 			result.AddNotes(i18n.MessageOf(err))
 		}
-		watch.Decompose(&result, effect.At)
+		watch.AddProbeResults(&result, effect.At)
 		co.collector.awaitJournals()
 		co.events.addFault(result, co.collector.ledger.SnapshotAcked())
 	})
@@ -182,7 +180,7 @@ func (co *coordinator) expectRedeliveryOnFailover(ctx context.Context, watch *fa
 		case <-ctx.Done():
 			return
 		}
-		stalled, published := watch.ClientsStalled(), watch.MasterPublished()
+		stalled, published := co.clientsStalled(watch), watch.MasterPublished()
 		if wasStalled && !stalled || published && !wasPublished {
 			co.expectRedelivery(ledger.MaxEvents / 4)
 		}
@@ -190,36 +188,27 @@ func (co *coordinator) expectRedeliveryOnFailover(ctx context.Context, watch *fa
 	}
 }
 
-// awaitRecovery returns when no client has been stalled for recoveryQuietPeriod, when the next fault is due, or when
-// the run is over.
+// awaitRecovery returns when no client has been stalled for failover.RecoveryQuietPeriod, when the next fault is due,
+// or when the run is over.
 func (co *coordinator) awaitRecovery(watch *failover.Watch) {
-	for quiet := co.clock.Elapsed(); co.clock.Elapsed()-quiet < recoveryQuietPeriod; {
+	for quiet := co.clock.Elapsed(); co.clock.Elapsed()-quiet < failover.RecoveryQuietPeriod; {
 		if watch.Superseded() || !co.clock.WaitUntil(co.clock.Elapsed()+faultPollInterval) {
 			return
 		}
-		if watch.ClientsStalled() {
+		if co.clientsStalled(watch) {
 			quiet = co.clock.Elapsed()
 		}
 	}
 }
 
-// mayHaveCaused reports whether an injected fault was in effect during an outage, or shortly before it.
-func mayHaveCaused(f *results.Fault, o *results.Outage) bool {
-	return f.Action != results.Died && f.AtMillis < o.EndMillis() && o.AtMillis <= f.AtMillis+f.ForMillis+recoveryQuietPeriod.Milliseconds()
+// clientsStalled reports whether the workload's clients or the probes of a fault are not being served.
+func (co *coordinator) clientsStalled(watch *failover.Watch) (stalled bool) {
+	co.collector.view(func(a *accounting.Aggregator) { stalled = a.HasOngoingOutage() })
+	return stalled || watch.ProbesStalled()
 }
 
-// labelOutages gives each outage the last fault that may have caused the outage.
-func labelOutages(run *results.Run) {
-	for k := range run.Outages {
-		for i := range run.Faults {
-			if f, o := &run.Faults[i], &run.Outages[k]; mayHaveCaused(f, o) {
-				if o.Fault = &i; !f.Unread && o.Clients == results.Producers {
-					o.Missing = new(f.MissingCount)
-				}
-			}
-		}
-	}
-}
+// mayHaveCaused reports whether an outage began while an injected fault was in effect, or shortly afterwards.
+func mayHaveCaused(f *results.Fault, o *results.Outage) bool { return failover.MayHaveBegun(f, o) }
 
 // watchedFault is the result of a fault whose observation has ended.
 type watchedFault struct {
@@ -290,26 +279,19 @@ func (co *coordinator) chooseTarget(ctx context.Context, f *faults.Fault) (failo
 func (co *coordinator) newFaultMonitor() *failover.Monitor {
 	c := failover.Config{
 		Now: co.clock.Now, Nodes: co.cfg.Nodes, Prober: co.admin.prober, ProbeTopic: co.layout.Name(probeTopic),
-		Readers: co.layout.Readers(), IsEmpty: func(g int) bool { return co.groups[g].size() == 0 }, SkipProbes: co.plan.SkipFaultProbes,
-		OneWay: !slices.ContainsFunc(co.plan.Producers, func(p workloads.Producer) bool { return !p.OneWay }),
+		SkipProbes: co.plan.SkipFaultProbes,
 	}
 	for _, t := range co.plan.Topics {
 		c.Topics = append(c.Topics, co.layout.Topics[t.Name].Names[max(1, t.Count)-1]) // the last of a count is created last
-	}
-	for _, group := range co.plan.Consumers {
-		c.Groups = append(c.Groups, group.Name)
 	}
 	c.OnLeader = func(address string) {
 		node := co.nodeName(address)
 		co.live.addObserved(results.LiveEvent{AtMillis: co.clock.Elapsed().Milliseconds(), Kind: results.LiveElected, Subject: node,
 			Message: i18n.Coded("live.leader", "%s is the new controller leader", node)})
 	}
-	c.Fetch = func(more bool) ([][]byte, error) {
-		exports := make([][]byte, len(co.generators))
-		return exports, co.generators.each(func(g *link) (err error) {
-			exports[g.index], err = g.Sample(context.Background(), more)
-			return err
-		})
+	c.TrackLocations = func(on bool) {
+		// The call fails only if the load has stopped or a generator has died, and a dead generator stops the load.
+		_ = co.generators.each(func(g *link) error { return g.TrackLocations(context.Background(), on) })
 	}
 	return failover.NewMonitor(c)
 }

@@ -162,6 +162,7 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 	for _, g := range co.cfg.Generators {
 		cfg.Hosts = append(cfg.Hosts, g.Host)
 	}
+	cfg.IsShared = func(group int) bool { return co.groups[group].sharing.shared.Load() }
 	cfg.Unknown.Backlog = co.plan.ConsumesOnly() && !co.readsBacklog()
 	if co.collector.open(accounting.New(cfg)); co.readsBacklog() {
 		return co.readBacklogs(ctx)

@@ -367,7 +367,7 @@ func Failover() Spec {
 			Role: "master", ForMillis: 10_000, Ready: 1,
 			Gap: map[string]int64{
 				"detect": 201, "elect": 50, "switch": 50, "publish": 100, "connect": 1, "learn": 14_488, "acknowledge": 10,
-				"server": 402, "read": 431, "client": 14_900, "consume": 15_213, "total": 14_890,
+				"server": 402, "read": 431, "client": 14_900, "consume": 15_213,
 			},
 			Steps: []results.FaultStep{
 				{Name: "silent", AfterMicros: 0, UncertainMicros: 10_000, Source: "new client"},
@@ -382,11 +382,6 @@ func Failover() Spec {
 				{Name: "consumed", AfterMicros: 15_213_000, Source: "clients"},
 			},
 			MissingCount: 1, Missing: []results.Missing{{Producer: 2, Sequence: 4711, Broker: "broker-a", Queue: 3, Offset: 9_120, Consumed: true}},
-		}
-		for q := range 8 {
-			name := fmt.Sprintf("broker-a/%d", q)
-			f.Queues = append(f.Queues, results.QueueGap{Queue: name, FromMicros: int64(q) * 1000, ToMicros: 14_890_000 + int64(q)*1400})
-			f.Queues = append(f.Queues, results.QueueGap{Group: "orders", Queue: name, FromMicros: int64(q) * 1000, ToMicros: 15_200_000 + int64(q)*1800})
 		}
 		r.Faults = []results.Fault{f}
 		r.Outages = []results.Outage{

@@ -12,7 +12,7 @@ import (
 var listKeys = map[string][]string{
 	"phases": {"name"}, "operations": {"name", "group"}, "brokers": {"name", "broker"}, "priorities": {"priority"},
 	"groups": {"name"}, "thresholds": {"expression"}, "refusals": {"code"}, "events": {"what", "group", "target", "atMillis"},
-	"generators": {"index"}, "replication": {"broker"}, "queues": {"group", "queue"}, "steps": {"name"},
+	"generators": {"index"}, "replication": {"broker"}, "steps": {"name"},
 	"outages": {"clients", "broker", "atMillis"},
 }
 

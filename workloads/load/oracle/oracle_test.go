@@ -55,6 +55,7 @@ func TestRegressionSeeds(t *testing.T) {
 	t.Parallel()
 	for _, seed := range []uint64{
 		11961, 12309, 13982, 14071, 14078, 14233, 14845, 15250, 15443, 17509, 17897, 17927, 18651, 1798588639412, 1798588668271,
+		1798588701991,
 	} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkSeed(t, seed) })
 	}

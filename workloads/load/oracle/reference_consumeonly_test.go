@@ -35,6 +35,7 @@ func (r *reference) checkConsumerOnly() {
 	}
 	r.checkConsumerOnlyLedger(firsts)
 	r.checkGenerators()
+	r.checkOutageTotals("consumers", r.target.admin != "none", sec)
 	received := count(firsts, func(d receipt) bool { return d.at >= r.load().from })
 	passed, corrupt := r.run.element("thresholds", "receive.count > 0"), r.run.element("thresholds", "corrupt == 0")
 	passed.expectResult(threshold{cmp: ">"}, float64(received), false)

@@ -11,7 +11,7 @@ import (
 
 const tick = 10 * ms
 
-// observation is the result of a send, or a first delivery. Its times are ticks since the start of the run.
+// observation is the result of a send. Its times are ticks since the start of the run.
 type observation struct {
 	broker, kind string // served, unreachable or failed
 	called, at   time.Duration
@@ -23,7 +23,7 @@ type silence struct {
 	clients, broker string
 	a, b            time.Duration
 	spacing, limit  time.Duration
-	waits           []observation // its sends or deliveries, and its diverted ticks as failures
+	waits           []observation // its sends, and its diverted ticks as failures
 	start, end      time.Duration
 	resumed         time.Duration // r
 	failures        []observation // the sends that failed in it, overtaken or not
@@ -53,18 +53,6 @@ func (r *reference) observeSends() (all []observation) {
 	return all
 }
 
-func (r *reference) observeDeliveries() (all []observation) {
-	steady := where(r.consumers, func(c *consumerGroup) bool {
-		return c.pause.every+c.churn.every == 0 && !c.fails &&
-			!some(r.phases, func(p *phase) bool { return some(p.events, func(e event) bool { return e.group == c.name }) }) &&
-			!some(r.producers, func(p *producerGroup) bool { return p.topic == c.topic && p.isHeldBack() })
-	})
-	for _, d := range where(r.receipts, func(d receipt) bool { return r.isFirst(d) && slices.Contains(steady, d.consumers) }) {
-		all = append(all, observation{d.place.broker, "served", r.tick(d.intended), r.tick(d.at), never})
-	}
-	return all
-}
-
 // ticks returns the distinct ticks of some observations, in order.
 func ticks(all []observation, keep func(observation) bool) (times []time.Duration) {
 	for _, o := range where(all, keep) {
@@ -85,7 +73,8 @@ func medianOfLatest(all []time.Duration) time.Duration {
 	return latest[len(latest)/2]
 }
 
-func (r *reference) silences(clients, broker string, own, sends []observation) (all []*silence) {
+func (r *reference) silences(broker string, sends []observation) (all []*silence) {
+	own := sends
 	served, ended := append(ticks(own, servedBy(broker)), never), ticks(sends, isAny)
 	firstAck := append(ticks(sends, func(o observation) bool { return o.kind == "served" }), never)[0]
 	own = where(own, func(o observation) bool {
@@ -98,7 +87,7 @@ func (r *reference) silences(clients, broker string, own, sends []observation) (
 		}
 	}
 	for _, at := range ticks(sends, func(o observation) bool {
-		return clients == "producers" && o.kind == "served" && r.isUnrouted(broker, o.at)
+		return o.kind == "served" && r.isUnrouted(broker, o.at)
 	}) {
 		if at > served[0] && !slices.Contains(served, at) {
 			own = append(own, observation{broker, "diverted", at, at, at})
@@ -107,7 +96,7 @@ func (r *reference) silences(clients, broker string, own, sends []observation) (
 	var a time.Duration
 	var distances, waits []time.Duration
 	for i, b := range served {
-		s := &silence{clients: clients, broker: broker, a: a, b: b, spacing: tick, limit: 3 * sec, start: never, isFirst: i == 0}
+		s := &silence{clients: "producers", broker: broker, a: a, b: b, spacing: tick, limit: 3 * sec, start: never, isFirst: i == 0}
 		if !s.isFirst {
 			s.spacing = medianOfLatest(distances)
 			s.limit = max(sec, 4*s.spacing, 4*medianOfLatest(waits))
@@ -144,18 +133,11 @@ func (s *silence) resolution() time.Duration {
 	return max(s.spacing, untried)
 }
 
-// latenessIn returns the highest lateness of the sends that were called in a silence, if it exceeds 200 ms.
-func (r *reference) latenessIn(s *silence) (highest time.Duration) {
-	for _, m := range r.sent {
-		if called := r.tick(m.called); m.called-m.scheduled() > 200*ms && r.outcome(m) != "" && s.a < called && called <= s.b {
-			highest = max(highest, called-r.tick(m.scheduled()))
-		}
+func (s *silence) longestWait() (longest time.Duration) {
+	for _, o := range s.waits {
+		longest = max(longest, min(o.at, s.b)-max(o.called, s.a))
 	}
-	return highest
-}
-
-func (s *silence) hasLongWait(from, lateness time.Duration) bool {
-	return some(s.waits, func(o observation) bool { return min(o.at, s.b)-max(o.called, from)-lateness >= s.limit })
+	return longest
 }
 
 func (s *silence) wasTriedFrom(from time.Duration) bool {
@@ -171,36 +153,40 @@ func (s *silence) isProducerOutage(sends []observation, handoff bool) bool {
 	})
 	length := s.end - s.start
 	return length > 0 && (!s.open || s.wasTriedFrom(s.a+4*s.spacing)) &&
-		(s.hasLongWait(s.a, 0) || len(failures) >= 5 && length >= s.limit || len(unreachable) >= 5 && length >= 4*s.spacing || handoff)
+		(s.longestWait() >= s.limit || len(failures) >= 5 && length >= s.limit || len(unreachable) >= 5 && length >= 4*s.spacing || handoff)
 }
 
-// isConsumerOutage applies rules 5 and 6.
-func (r *reference) isConsumerOutage(s *silence, sends []observation, ofProducers []*silence) (is bool) {
-	if s.b-s.a < 100*ms {
-		return false
-	}
-	for _, p := range where(ofProducers, func(p *silence) bool { return !s.open || p.wasTriedFrom(s.a+4*s.spacing) }) {
-		if from := max(p.start, s.a); s.end-s.a >= max(100*ms, 4*s.spacing) && min(p.end, s.end)-from >= min((p.end-p.start)/2, s.limit) {
-			is, s.start = true, min(s.start, from)
-		}
-	}
-	acked := ticks(sends, func(o observation) bool { return o.at > s.a && servedBy(s.broker)(o) })
-	return is || len(acked) >= 5 && s.hasLongWait(acked[4], r.latenessIn(s))
-}
-
-// handoffs returns the silences to which rule 4 applies.
-func (r *reference) handoffs(broker string, all []*silence) (found []*silence) {
+// disruptions returns the periods of rule 4.
+func (r *reference) disruptions(broker string) (all []span) {
 	for i := 1; i < len(r.routes); i++ {
-		if before := r.routes[i-1].masters[broker]; before == "" || before == r.routes[i].masters[broker] {
-			continue
+		if before := r.routes[i-1].masters[broker]; before != "" && before != r.routes[i].masters[broker] {
+			all = append(all, span{r.tick(r.routes[i-1].at), r.tick(r.routes[i].at + sec)})
 		}
-		from, to := r.tick(r.routes[i-1].at), r.tick(r.routes[i].at+sec)
+	}
+	for _, e := range where(r.events(), func(e event) bool { return e.broker == broker }) {
+		all = append(all, span{r.tick(e.at), r.tick(e.at + sec)})
+	}
+	return all
+}
+
+// handoffs checks that a disruption during which sends failed has an outage, and returns the silences to which the run has
+// applied rule 4. The run may choose any silence of the disruption in which a send failed or waited.
+func (r *reference) handoffs(broker string, all []*silence, sends []observation) (found []*silence) {
+	for _, during := range r.disruptions(broker) {
+		hasFailure := func(s *silence) bool {
+			return some(s.failures, func(o observation) bool { return o.at <= during.to && o.kind != "diverted" })
+		}
 		candidates := where(all, func(s *silence) bool {
-			return s.b > from && some(s.failures, func(o observation) bool { return o.at <= to && o.kind != "diverted" })
+			wasAwaited := s.b <= during.to && s.b-s.a >= 4*s.spacing && 2*s.longestWait() >= s.b-s.a
+			return s.b > during.from && (hasFailure(s) || wasAwaited)
 		})
-		if candidates != nil {
-			found = append(found, slices.MaxFunc(candidates, func(x, y *silence) int { return cmp.Compare(min(x.b, to)-x.a, min(y.b, to)-y.a) }))
-		}
+		reported := where(candidates, func(s *silence) bool {
+			return s.start != never && r.run.element("outages", "producers", broker, int(s.start/ms)).exists()
+		})
+		found = append(found, reported...)
+
+		mayBeNone := !some(candidates, hasFailure) || some(candidates, func(s *silence) bool { return !s.isProducerOutage(sends, true) })
+		r.run.require("outages", reported != nil || mayBeNone, fmt.Sprint("an outage of ", broker, " during ", during))
 	}
 	return found
 }
@@ -215,42 +201,70 @@ func (r *reference) isUnrouted(broker string, tick time.Duration) (unrouted bool
 }
 
 func (r *reference) checkOutages() {
-	sends, deliveries, limits := r.observeSends(), r.observeDeliveries(), map[string]time.Duration{}
+	sends, limit := r.observeSends(), sec
 	for _, broker := range r.target.brokers {
-		ofSends, ofDeliveries := r.silences("producers", broker, sends, sends), r.silences("consumers", broker, deliveries, sends)
-		handoffs := r.handoffs(broker, ofSends)
-		found := where(ofSends, func(s *silence) bool { return s.isProducerOutage(sends, slices.Contains(handoffs, s)) })
-		r.outages = slices.Concat(r.outages, found, where(ofDeliveries, func(s *silence) bool { return r.isConsumerOutage(s, sends, found) }))
-		for _, s := range where(append(ofSends, ofDeliveries...), func(s *silence) bool { return s.b == never && (!s.isFirst || slices.Contains(found, s)) }) {
-			limits[s.clients] = max(limits[s.clients], s.limit)
+		all := r.silences(broker, sends)
+		handoffs := r.handoffs(broker, all, sends)
+		found := where(all, func(s *silence) bool { return s.isProducerOutage(sends, slices.Contains(handoffs, s)) })
+		r.outages = append(r.outages, found...)
+		for _, s := range where(all, func(s *silence) bool { return s.b == never }) {
+			limit = max(limit, s.limit)
 		}
 	}
+
 	for _, s := range r.outages {
 		n := r.run.element("outages", s.clients, s.broker, int(s.start/ms))
 		n.equal("millis", int((s.end-s.start)/ms))
 		n.equal("resolutionMillis", int(s.resolution()/ms))
 		n.equal("open", s.open)
-		labelled := some(r.events(), func(e event) bool {
-			return e.broker != "" && r.millis(e.at) < int(s.end/ms) && r.start+s.start <= e.at+e.length+5*sec
-		})
-		n.require("fault", (n.values["fault"] == 0.0) == labelled, labelled)
-		isHealthy := len(r.target.failures)+len(r.faults)+len(r.target.shares) == 0 && r.target.spacing == 0 && r.died == never
-		n.require("clients", !isHealthy, "no outage of a healthy target")
-	}
-	for clients, limit := range limits {
-		n := r.run.child("outageTotals").child(clients)
-		own := where(r.outages, func(s *silence) bool { return s.clients == clients && int(s.end/ms) > r.millis(r.load().from) })
-		longest, total := 0, 0
-		for _, s := range own {
-			longest, total = max(longest, int((s.end-s.start)/ms)), total+int((s.end-s.start)/ms)
+		if !s.open {
+			n.equal("resumedMillis", int(max(s.start, s.resumed)/ms))
 		}
-		n.equal("count", len(own))
-		n.equal("maxMillis", longest)
-		n.equal("totalMillis", total)
-		n.equal("open", some(own, func(s *silence) bool { return s.open }))
-		n.equal("limitMillis", int(limit/ms))
 	}
+	r.checkConsumerOutages()
+
+	for _, s := range r.outages {
+		n := r.run.element("outages", s.clients, s.broker, int(s.start/ms))
+		isCause := some(r.events(), func(e event) bool {
+			at, start := r.millis(e.at), int(s.start/ms)
+			return e.broker != "" && at <= start+200 && at < int(s.end/ms) && start <= at+int(e.length/ms)+5000
+		})
+		n.require("fault", (n.values["fault"] == 0.0) == isCause, isCause)
+		n.require("clients", !r.isTargetFlawless(), "no outage of a healthy target")
+	}
+
+	isAcknowledged := func(p *producerGroup) bool { return p.kind != "one-way" }
+	readsFrom := func(is func(*producerGroup) bool) bool {
+		return some(r.consumers, func(c *consumerGroup) bool {
+			return some(r.producers, func(p *producerGroup) bool { return p.topic == c.topic && is(p) })
+		})
+	}
+	r.checkOutageTotals("producers", some(r.producers, isAcknowledged), limit)
+	r.checkOutageTotals("consumers", readsFrom(isAcknowledged), sec+2*sec*time.Duration(oneIf(readsFrom((*producerGroup).isHeldBack))))
 	r.checkMissing()
+}
+
+func (r *reference) isTargetFlawless() bool {
+	return len(r.target.failures)+len(r.faults)+len(r.target.shares) == 0 && r.target.spacing == 0 && r.died == never
+}
+
+func (r *reference) checkOutageTotals(clients string, measured bool, limit time.Duration) {
+	own := where(r.outages, func(s *silence) bool { return s.clients == clients && int(s.end/ms) > r.millis(r.load().from) })
+	if !measured && own == nil {
+		return
+	}
+
+	longest, total := 0, 0
+	for _, s := range own {
+		longest, total = max(longest, int((s.end-s.start)/ms)), total+int((s.end-s.start)/ms)
+	}
+
+	n := r.run.child("outageTotals").child(clients)
+	n.equal("count", len(own))
+	n.equal("maxMillis", longest)
+	n.equal("totalMillis", total)
+	n.equal("open", some(own, func(s *silence) bool { return s.open }))
+	n.equal("limitMillis", int(limit/ms))
 }
 
 // checkMissing checks that each missing message is charged once, at the latest to the first outage or fault that ended after it.

@@ -39,6 +39,8 @@ type Config struct {
 	// EarlyTolerance and ClockUncertainty are passed to ledger.Config.
 	EarlyTolerance, ClockUncertainty time.Duration
 	Unknown                          results.UnknownTiming
+	// IsShared, if not nil, reports whether a group has members outside the run.
+	IsShared func(group int) bool
 }
 
 // Aggregator adds up the reports of a run. Times count from the start of the load. Its methods must not be called
@@ -101,7 +103,6 @@ func New(cfg Config) *Aggregator {
 	for g := range a.groups {
 		c := &plan.Consumers[g]
 		a.groups[g].members, a.groups[g].byPriority = cfg.Layout.MembersAtStart(c), plan.HasPriorities(c.Topic)
-		a.groups[g].steady = isSteady(cfg.Layout, c)
 	}
 	c := cfg.Layout.LedgerConfig()
 	c.EarlyTolerance, c.ClockUncertainty = cfg.EarlyTolerance, cfg.ClockUncertainty
@@ -109,6 +110,7 @@ func New(cfg Config) *Aggregator {
 	a.skipped, c.OnSkipped = recorder.NewGrid[skipped](phases, len(plan.Consumers)), a.recordSkipped
 	a.Ledger, a.windows = ledger.New(c), a.newWindows()
 	a.talliesOf("")
+	a.addSubscribers()
 	return a
 }
 
@@ -180,7 +182,7 @@ func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
 	if a.plan.ConsumesOnly() { // the phase in the message belongs to the run that sent it
 		phase = a.timeline.PhaseAt(at)
 	}
-	lane.ByPriority, lane.Steady, lane.DueUnknown = g.byPriority, g.steady, a.cfg.Unknown.DelayLevels
+	lane.ByPriority, lane.DueUnknown = g.byPriority, a.cfg.Unknown.DelayLevels
 	lane.RecordDelivery(phase, a.timeline.CompletionPhase(phase, at), d)
 	a.backlogs.recordDelivery(at)
 }

@@ -8,6 +8,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/load/internal/outage"
 )
 
 // The events in this file take effect at the time of the latest round, so the coordinator adds a round before each
@@ -19,14 +20,16 @@ const RebalanceAfterRestart = time.Minute
 
 // groupState is what events have done to a consumer group.
 type groupState struct {
-	byPriority    bool // the group's topic has priorities
-	steady        bool // see isSteady
-	members       int  // including members that are starting
-	pausedUntil   time.Duration
-	hiddenUntil   time.Time    // see HiddenUntil
-	hadBacklog    bool         // in the previous round
-	received      int64        // deliveries up to the previous round
-	firstReplayAt atomic.Int64 // Unix nanoseconds of the first replay after a rewind, or 0
+	byPriority  bool // the group's topic has priorities
+	members     int  // including members that are starting
+	pausedUntil time.Duration
+	hiddenUntil time.Time // see HiddenUntil
+	// abandonedUntil is the time until which a member that left may have popped messages. These messages stay invisible, so
+	// they are not due.
+	abandonedUntil time.Duration
+	hadBacklog     bool         // in the previous round
+	received       int64        // deliveries up to the previous round
+	firstReplayAt  atomic.Int64 // Unix nanoseconds of the first replay after a rewind, or 0
 }
 
 // ExpectRedelivery records a number of rebalances or restarts, after each of which a group may receive its uncommitted
@@ -71,6 +74,11 @@ func (a *Aggregator) Resize(group, members int) {
 	if g.members == 0 {
 		a.Pause(group, a.now)
 	}
+
+	if members < g.members && a.cfg.Layout.Pops(&a.plan.Consumers[group]) {
+		g.abandonedUntil = a.now + max(time.Second, a.cfg.Layout.PollLinger())
+	}
+	a.markGroup(group, outage.Mark{Kind: outage.Rebalanced, At: a.now})
 	g.members = members
 }
 
@@ -92,6 +100,7 @@ func (a *Aggregator) ConsumingSince(group int, at time.Duration) time.Duration {
 func (a *Aggregator) BeginRewind(group int) {
 	a.Ledger.BeginRewind(group, a.start.Add(a.now))
 	a.groups[group].firstReplayAt.Store(0)
+	a.markGroup(group, outage.Mark{Kind: outage.Rebalanced, At: a.now})
 }
 
 // UpdateRewind updates r with the progress of a group's latest rewind, which started at began.

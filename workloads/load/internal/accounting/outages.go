@@ -1,6 +1,7 @@
 package accounting
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -17,8 +18,6 @@ const (
 	outageStep = 100 * time.Millisecond
 	// maxAckSnapshots bounds how many outages are distinguished when missing messages are attributed.
 	maxAckSnapshots = 100
-	// maxSteadyProcessing is the longest mean processing time of a steady group.
-	maxSteadyProcessing = 100 * time.Millisecond
 )
 
 // outageState feeds the detector, and keeps the state that is derived from the detected outages.
@@ -26,6 +25,7 @@ type outageState struct {
 	detector    outage.Detector
 	until       time.Duration // of the latest advance
 	finished    bool
+	groupOf     []int               // by subscriber
 	events      []results.LiveEvent // since the last TakeOutageEvents
 	acked       map[outageEnd][]ledger.SequenceSet
 	disruptedAt time.Time // when an outage last began or ended, or the route changed
@@ -36,23 +36,60 @@ type outageEnd struct {
 	millis int64
 }
 
-// isSteady reports whether the plan gives a group no reason to go without deliveries while messages are acknowledged.
-func isSteady(l *layout.Layout, c *workloads.Consumer) bool {
-	holdsBack := func(p workloads.Producer) bool { return p.Topic == c.Topic && layout.HoldsBack(&p) }
-	namesGroup := func(e workloads.Event) bool {
-		_, resizes := e.Members[c.Name]
-		return resizes || e.Pause != nil && e.Pause.Group == c.Name || e.Rewind != nil && e.Rewind.Group == c.Name
+// addSubscribers tells the detector about the subscribers, in the order of their indices.
+func (a *Aggregator) addSubscribers() {
+	for g, c := range a.plan.Consumers {
+		holdsBack := func(p workloads.Producer) bool { return p.Topic == c.Topic && layout.HoldsBack(&p) }
+		subscriber := outage.Subscriber{Group: c.Name, ReadsHeldBack: slices.ContainsFunc(a.plan.Producers, holdsBack)}
+		for range a.Ledger.Subscribers(g) {
+			a.outages.detector.AddSubscriber(subscriber)
+			a.outages.groupOf = append(a.outages.groupOf, g)
+		}
 	}
-	return !l.Plan.ConsumesOnly() && c.Pause.Period == 0 && c.Churn.Period == 0 && c.Fail.Share == 0 &&
-		c.Processing.Mean()*max(1, c.Slow.Factor) <= float64(maxSteadyProcessing.Microseconds()) &&
-		!slices.ContainsFunc(l.Plan.Producers, holdsBack) &&
-		!slices.ContainsFunc(l.Plan.Phases, func(p workloads.Phase) bool { return slices.ContainsFunc(p.Events, namesGroup) })
+}
+
+// markGroup adds a mark for each subscriber of a group.
+func (a *Aggregator) markGroup(group int, m outage.Mark) {
+	for _, subscriber := range a.Ledger.Subscribers(group) {
+		m.Subscriber = subscriber
+		a.outages.detector.Add(m)
+	}
+}
+
+// sampleDemand tells the detector which groups were not ready since the last round, and which messages were waiting.
+func (a *Aggregator) sampleDemand() {
+	detector := &a.outages.detector
+	if a.now > a.timeline.StoppedAt() { // the members are being closed
+		return
+	}
+
+	for g := range a.groups {
+		readySince := a.ConsumingSince(g, a.now)
+		if a.cfg.IsShared != nil && a.cfg.IsShared(g) { // members outside the run may have received any message
+			readySince = a.now
+		}
+		if readySince > detector.Observed {
+			a.markGroup(g, outage.Mark{Kind: outage.Held, First: detector.Observed, At: min(readySince, a.now)})
+		}
+	}
+	detector.Observed = a.now
+
+	dueTimesKnown := !a.cfg.Unknown.DelayLevels && !a.cfg.Unknown.TransactionCheck && !a.cfg.Unknown.Clock
+	a.Ledger.Waits(a.start.Add(a.now), dueTimesKnown, func(w ledger.Wait) {
+		from, to := w.From.Sub(a.start), w.To.Sub(a.start)
+		if !w.Ongoing && from < a.groups[a.outages.groupOf[w.Subscriber]].abandonedUntil {
+			return
+		}
+
+		broker := cmp.Or(w.Broker, results.Unattributed)
+		detector.Add(outage.Mark{Kind: outage.Awaited, Broker: broker, Subscriber: w.Subscriber, First: from, At: to})
+	})
 }
 
 // detectOutages advances the detector, unless a generator is behind.
 func (a *Aggregator) detectOutages() {
 	o, until := &a.outages, a.now-2*outageStep
-	o.detector.Add(a.uncollected.TakeMarks()...)
+	a.sampleDemand()
 	if o.finished || until < o.until+outageStep || !a.Ledger.RecordedUntil(a.start.Add(until+outageStep)) {
 		return
 	}
@@ -71,6 +108,33 @@ func (a *Aggregator) AddRouteChange(broker, before, after string, since, at time
 	a.outages.disruptedAt = a.start.Add(at)
 }
 
+// AddFault calls outage.Detector.AddFault.
+func (a *Aggregator) AddFault(broker string, at time.Duration) {
+	a.outages.detector.AddFault(broker, at)
+}
+
+// HasOngoingOutage reports whether clients are waiting in an outage.
+func (a *Aggregator) HasOngoingOutage() bool { return a.outages.detector.IsOngoing(a.now) }
+
+// measuredClients returns the kinds of clients whose outages the run can see. One-way sends show neither whether a broker
+// serves its producers, nor which messages its consumers wait for.
+func (a *Aggregator) measuredClients() (clients []string) {
+	isAcknowledged := func(topic string) bool {
+		return slices.ContainsFunc(a.plan.Producers, func(p workloads.Producer) bool { return p.Topic == topic && !p.OneWay })
+	}
+	knowsDemand := func(c workloads.Consumer) bool {
+		return (a.plan.ConsumesOnly() && !a.cfg.Unknown.Backlog) || isAcknowledged(c.Topic)
+	}
+
+	if slices.ContainsFunc(a.plan.Producers, func(p workloads.Producer) bool { return !p.OneWay }) {
+		clients = append(clients, results.Producers)
+	}
+	if slices.ContainsFunc(a.plan.Consumers, knowsDemand) {
+		clients = append(clients, results.Consumers)
+	}
+	return clients
+}
+
 // TakeOutageEvents returns the beginnings and ends of outages that were found since the last call.
 func (a *Aggregator) TakeOutageEvents() (events []results.LiveEvent) {
 	events, a.outages.events = a.outages.events, nil
@@ -79,7 +143,7 @@ func (a *Aggregator) TakeOutageEvents() (events []results.LiveEvent) {
 
 // FinishOutages returns Run.Outages and Run.OutageTotals. It is called once, after the generators' final reports.
 func (a *Aggregator) FinishOutages() ([]results.Outage, map[string]results.OutageTotals) {
-	events, all, totals := a.outages.detector.Finish()
+	events, all, totals := a.outages.detector.Finish(a.measuredClients()...)
 	a.outages.events, a.outages.finished = append(a.outages.events, events...), true
 	return all, totals
 }

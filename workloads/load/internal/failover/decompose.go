@@ -2,134 +2,53 @@ package failover
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/results/i18n"
-	"rmqbench/workloads/driver"
 )
 
-// Each step of the recovery is assigned the time since the previous step. The parts therefore add up to the gap, and
-// each moment counts for the first step that had not happened yet.
+const (
+	// RecoveryQuietPeriod is how long a fault is watched after it is over and every client is served.
+	RecoveryQuietPeriod = 5 * time.Second
+	// inFlightMillis is how long before a fault its outage may begin, because requests were in flight.
+	inFlightMillis = 200
+)
 
-// gaps are the times after a fault in which clients had to wait.
-type gaps struct {
-	publishedAt                time.Duration // a gap that began before this time is the first effect of the fault
-	newProducers, newConsumers interval      // as seen by the probes
-	open                       bool          // newProducers had not ended
-	sending, consuming         interval      // of the clients of the load, all queues together
-	later                      interval      // a later gap in the sends of the load's clients
-}
-
-// decompose fills f from the observations until now. injectedAt is when the fault took effect.
-func (s *observations) decompose(f *results.Fault, injectedAt, now time.Duration, groupName func(int) string) {
+// addProbeResults fills f from the observations until now. injectedAt is when the fault took effect.
+func (s *observations) addProbeResults(f *results.Fault, injectedAt, now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g := gaps{publishedAt: s.nextFault}
+	if s.unprobed {
+		return
+	}
+
+	publishedAt := s.nextFault // a gap that began before this time is the first effect of the fault
 	if s.published.seen {
-		g.publishedAt = s.published.at
+		publishedAt = s.published.at
 	}
-	g.newProducers, g.open = s.newProducers.mainOutage(now, g.publishedAt)
-	g.newConsumers, _ = s.newConsumers.mainOutage(now, g.publishedAt)
-	s.addQueueGaps(f, &g, injectedAt, now, groupName)
-	s.addSteps(f, &g, injectedAt)
-	total, _ := s.anyQueue.mainOutage(now, g.publishedAt)
-	f.Gap[results.GapTotal] = wholeMillis(total.length())
-	if !s.unprobed {
-		f.Gap[results.GapServer] = wholeMillis(g.newProducers.length())
-	}
+	producers, unserved := s.newProducers.mainGap(now, publishedAt)
+	consumers, _ := s.newConsumers.mainGap(now, publishedAt)
+	s.addSteps(f, producers, consumers, unserved, injectedAt)
+
+	f.Gap[results.GapServer] = wholeMillis(producers.length())
 	if s.readable > 0 {
-		f.Gap[results.GapRead] = wholeMillis(g.newConsumers.length())
+		f.Gap[results.GapRead] = wholeMillis(consumers.length())
 	}
-	if g.sending.length() > 0 {
-		f.Gap[results.GapClient] = wholeMillis(g.sending.length())
-		s.addParts(f, &g)
+	if producers.open {
+		f.Open = append(f.Open, results.GapServer)
 	}
-	if g.later.length() >= stallThreshold {
-		f.Gap[results.GapAgain] = wholeMillis(g.later.length())
+	if consumers.open {
+		f.Open = append(f.Open, results.GapRead)
 	}
-	if len(s.consumed) > 0 {
-		f.Gap[results.GapConsume] = wholeMillis(g.consuming.length())
-	}
-	for i, one := range []interval{g.newProducers, g.newConsumers, g.sending, g.consuming} {
-		if one.open {
-			f.Open = append(f.Open, []string{results.GapServer, results.GapRead, results.GapClient, results.GapConsume}[i])
-		}
-	}
-	if g.sending.length() > 0 && g.sending.begin() < injectedAt-minOutage {
-		f.AddNotes(i18n.Coded("fault.overlap",
-			"clients were already not being served when the fault was injected: leave more time between faults"))
-	}
-	if g.open {
+	if unserved {
 		f.AddNotes(i18n.Coded("fault.notRecovered", "a new client was still not served when observation of the fault ended"))
 	}
 }
 
-// addQueueGaps lists the gap of every queue, and joins them into g.sending, g.consuming and g.later.
-func (s *observations) addQueueGaps(f *results.Fault, g *gaps, injectedAt, now time.Duration, groupName func(int) string) {
-	gapOf := func(group string, q driver.Queue, u *outageTracker) []interval {
-		one, open := u.mainOutage(now, g.publishedAt)
-		if one.length() <= 0 {
-			return nil
-		}
-		name := fmt.Sprintf("%s/%d", q.Broker, q.ID)
-		if q.Broker == "" { // a proxy chose the queues
-			name = "*"
-		}
-		f.Queues = append(f.Queues, results.QueueGap{
-			Group: group, Queue: name,
-			FromMicros: (one.begin() - injectedAt).Microseconds(), ToMicros: (one.to - injectedAt).Microseconds(),
-			Open: open,
-		})
-		return []interval{one}
-	}
-	var sending, consuming, again []interval
-	for q, u := range s.sends {
-		sending = append(sending, gapOf("", q, u)...)
-	}
-	g.sending = joinOverlapping(sending)
-	for _, u := range s.sends {
-		again = append(again, u.longestBetween(g.sending.to, s.nextFault))
-	}
-	for k, u := range s.consumed {
-		consuming = append(consuming, gapOf(groupName(k.group), k.queue, u.outageTracker)...)
-	}
-	g.consuming, g.later = joinOverlapping(consuming), joinOverlapping(again)
-	slices.SortFunc(f.Queues, func(a, b results.QueueGap) int { return cmp.Compare(b.ToMicros-b.FromMicros, a.ToMicros-a.FromMicros) })
-	f.Queues = f.Queues[:min(len(f.Queues), results.MaxQueueGaps)]
-	slices.SortFunc(f.Queues, func(a, b results.QueueGap) int {
-		return cmp.Or(strings.Compare(a.Group, b.Group), compareNatural(a.Queue, b.Queue))
-	})
-}
-
-// joinOverlapping joins the gaps of several queues into one, from the first beginning to the last end. It takes only
-// gaps that overlap the longest gap and are at least half as long, because every queue has some gaps of milliseconds.
-func joinOverlapping(all []interval) interval {
-	if len(all) == 0 {
-		return interval{}
-	}
-	longest := slices.MaxFunc(all,
-		func(a, b interval) int { return cmp.Or(cmp.Compare(a.length(), b.length()), cmp.Compare(a.to, b.to)) })
-	one := interval{from: longest.begin(), to: longest.to, requested: longest.begin(), called: longest.called}
-	for _, s := range all {
-		if 2*s.length() >= longest.length() && s.begin() < longest.to && s.to > longest.begin() {
-			one.from, one.to, one.called = min(one.from, s.begin()), max(one.to, s.to), min(one.called, s.called)
-			one.open = one.open || s.open
-		}
-	}
-	one.requested = one.from
-	return one
-}
-
-// compareNatural sorts broker-a/2 before broker-a/10.
-func compareNatural(a, b string) int {
-	return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b))
-}
-
-func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Duration) {
+func (s *observations) addSteps(f *results.Fault, producers, consumers interval, unserved bool, injectedAt time.Duration) {
 	add := func(seen bool, name string, at, since time.Duration, source, detail string) {
 		if seen {
 			f.Steps = append(f.Steps, results.FaultStep{
@@ -138,10 +57,9 @@ func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Durat
 			})
 		}
 	}
-	waited := func(one interval) bool { return one.length() > 0 }
-	over := func(one interval) bool { return waited(one) && !one.open }
-	add(waited(g.newProducers), results.StepSilent, g.newProducers.begin(), g.newProducers.begin()-probeInterval, "new client", "")
-	add(waited(g.sending) && s.unprobed, results.StepSilent, g.sending.begin(), g.sending.begin(), "clients", "")
+
+	waited := producers.length() > 0
+	add(waited, results.StepSilent, producers.begin(), producers.begin()-probeInterval, "new client", "")
 	for _, m := range []struct {
 		name, source string
 		transition
@@ -152,38 +70,145 @@ func (s *observations) addSteps(f *results.Fault, g *gaps, injectedAt time.Durat
 	} {
 		add(m.seen, m.name, m.at, m.notBefore, cmp.Or(m.transition.source, m.source), m.detail)
 	}
-	add(waited(g.newProducers) && !g.open, results.StepServed, g.newProducers.to, g.newProducers.called-probeInterval, "new client", "")
-	add(over(g.newConsumers), results.StepReadable, g.newConsumers.to, g.newConsumers.to-probeInterval, "new consumer", "")
-	// g.sending.called is the time of the send that first ended a queue's gap. At that time, the sending client knew
-	// the new master.
-	add(over(g.sending) && !s.unprobed, results.StepLearned, g.sending.called, g.sending.called, "clients", "")
-	add(over(g.sending), results.StepAcknowledged, g.sending.to, g.sending.to, "clients", "")
-	add(over(g.consuming), results.StepConsumed, g.consuming.to, g.consuming.to, "clients", "")
-	add(g.later.length() >= stallThreshold, results.StepAgain, g.later.begin(), g.later.begin(), "clients", "")
+	add(waited && !unserved, results.StepServed, producers.to, producers.called-probeInterval, "new client", "")
+	add(consumers.length() > 0 && !consumers.open, results.StepReadable, consumers.to, consumers.to-probeInterval, "new consumer", "")
 }
 
-// addParts divides the gap of the load's clients among the steps.
-func (s *observations) addParts(f *results.Fault, g *gaps) {
-	if s.unprobed { // without probes, the whole gap would be attributed to the clients
-		return
+// MayHaveBegun reports whether an outage began while an injected fault was in effect, or shortly afterwards.
+func MayHaveBegun(f *results.Fault, o *results.Outage) bool {
+	if f.Action == results.Died || f.AtMillis > o.AtMillis+inFlightMillis || f.AtMillis >= o.EndMillis() {
+		return false
 	}
-	gap := g.sending
-	// A client that is served shows that the cluster works, even if no new client has tried yet.
-	connected := transition{
-		seen: g.newProducers.length() > 0 && g.newProducers.begin() < gap.to, at: min(g.newProducers.to, gap.to),
+
+	staysDown := f.ForMillis == 0 && f.Broker == o.Broker && slices.Contains(f.Open, results.GapServer)
+	return staysDown || o.AtMillis <= f.AtMillis+f.ForMillis+RecoveryQuietPeriod.Milliseconds()
+}
+
+// Attribute gives each outage of a run the fault that began it, and each injected fault the durations and the steps of its
+// outages. The faults must be in the order of time.
+func Attribute(run *results.Run) {
+	for k := range run.Outages {
+		o := &run.Outages[k]
+		o.Fault = findCause(run.Faults, o)
+		if f := run.FaultOf(*o); f != nil && !f.Unread && o.Clients == results.Producers {
+			o.Missing = new(f.MissingCount)
+		}
 	}
-	marks := []transition{s.detected, s.elected, s.switched, s.published, connected, {seen: true, at: gap.called},
-		{seen: true, at: gap.to}}
-	at := gap.begin()
-	for i, m := range marks {
-		if !m.seen || m.at > gap.to && m.notBefore >= gap.to { // a step after the gap did not prolong the gap
+
+	for i := range run.Faults {
+		f := &run.Faults[i]
+		if f.Action == results.Died {
 			continue
 		}
-		next := max(at, min(m.at, gap.to))
-		// Round from the start of the gap, so that the parts add up.
-		f.Gap[results.GapParts[i]] = wholeMillis(next-gap.begin()) - wholeMillis(at-gap.begin())
-		at = next
+
+		if o := addGap(run, f, results.Producers, results.GapClient); o != nil {
+			addProducerSteps(f, o)
+		}
+		if o := addGap(run, f, results.Consumers, results.GapConsume); o != nil && !o.Open {
+			addClientStep(f, results.StepConsumed, o.EndMillis(), o)
+		}
+
+		beganEarlier := func(o results.Outage) bool {
+			return o.AtMillis < f.AtMillis && f.AtMillis < o.EndMillis() && run.FaultOf(o) != f && !hitsOtherBroker(f, &o)
+		}
+		if slices.ContainsFunc(run.Outages, beganEarlier) {
+			f.AddNotes(i18n.Coded("fault.overlap",
+				"clients were already not being served when the fault was injected: leave more time between faults"))
+		}
 	}
+}
+
+// findCause returns the index of the last fault that may have begun an outage, or nil. A fault of another broker is the
+// cause only if there is no other.
+func findCause(all []results.Fault, o *results.Outage) (cause *int) {
+	for i := range all {
+		if !MayHaveBegun(&all[i], o) {
+			continue
+		}
+		if cause == nil || !hitsOtherBroker(&all[i], o) || hitsOtherBroker(&all[*cause], o) {
+			cause = &i
+		}
+	}
+	return cause
+}
+
+func hitsOtherBroker(f *results.Fault, o *results.Outage) bool {
+	isReplica := f.Role == faults.Master || f.Role == faults.Slave
+	return isReplica && f.Broker != o.Broker && o.Broker != results.Unattributed
+}
+
+// addGap sets a gap of a fault to the length of its worst outage for some clients, and returns that outage or nil.
+func addGap(run *results.Run, f *results.Fault, clients, gap string) *results.Outage {
+	worst := run.WorstOutage(func(o results.Outage) bool { return o.Clients == clients && run.FaultOf(o) == f })
+	if worst == nil {
+		if _, measured := run.OutageTotals[clients]; measured {
+			f.Gap[gap] = 0
+		}
+		return nil
+	}
+
+	f.Gap[gap] = worst.Millis
+	if worst.Open {
+		f.Open = append(f.Open, gap)
+	}
+	return worst
+}
+
+func addClientStep(f *results.Fault, name string, atMillis int64, o *results.Outage) {
+	f.Steps = append(f.Steps, results.FaultStep{
+		Name: name, AfterMicros: 1000 * (atMillis - f.AtMillis), UncertainMicros: 1000 * o.ResolutionMillis, Source: "clients",
+	})
+}
+
+// addProducerSteps adds the steps of the workload's producers and, if the cluster was probed, the parts of their outage.
+func addProducerSteps(f *results.Fault, o *results.Outage) {
+	if f.Probed() {
+		addParts(f, o)
+	} else {
+		addClientStep(f, results.StepSilent, o.AtMillis, o)
+	}
+
+	if o.Open {
+		return
+	}
+	if f.Probed() {
+		addClientStep(f, results.StepLearned, o.ResumedMillis, o)
+	}
+	addClientStep(f, results.StepAcknowledged, o.EndMillis(), o)
+}
+
+// addParts divides an outage among the steps. Each step is assigned the time since the previous step, so the parts add up
+// to the outage, and each moment counts for the first step that had not happened yet.
+func addParts(f *results.Fault, o *results.Outage) {
+	at, end := o.AtMillis, o.EndMillis()
+	millisOf := func(micros int64) int64 { return f.AtMillis + wholeMillis(time.Duration(micros)*time.Microsecond) }
+	addPart := func(part string, until int64) {
+		next := max(at, min(until, end))
+		f.Gap[part], at = next-at, next
+	}
+
+	for i, name := range []string{results.StepDetected, results.StepElected, results.StepSwitched, results.StepPublished} {
+		// A step after the outage did not prolong the outage.
+		if step := f.Step(name); step != nil && millisOf(step.AfterMicros-step.UncertainMicros) < end {
+			addPart(results.GapParts[i], millisOf(step.AfterMicros))
+		}
+	}
+
+	// A client that is served shows that the cluster works, even if no new client has tried yet.
+	if silent := f.Step(results.StepSilent); silent != nil && millisOf(silent.AfterMicros) < end {
+		connected := end
+		if served := f.Step(results.StepServed); served != nil {
+			connected = millisOf(served.AfterMicros)
+		}
+		addPart(results.GapConnect, connected)
+	}
+
+	if o.Open {
+		addPart(results.GapLearn, end)
+	} else {
+		addPart(results.GapLearn, o.ResumedMillis)
+	}
+	addPart(results.GapAcknowledge, end)
 }
 
 func wholeMillis(d time.Duration) int64 { return d.Round(time.Millisecond).Milliseconds() }

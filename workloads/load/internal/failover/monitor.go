@@ -1,10 +1,10 @@
-// Package failover observes a cluster from outside during a fault, and decomposes the gap in service into the
-// steps of the recovery: detection, election, role switch, route update and the clients' reconnection.
+// Package failover observes a cluster from outside during a fault, and divides the fault's outage into the steps of the
+// recovery: detection, election, role switch, route update and the clients' reconnection. Package outage measures the
+// outage itself.
 //
-// There are three sources: probes every probeInterval, the results of the load's own messages, and the logs of Go
-// nodes. Without a driver.Prober only the load's own results are available, which give the clients' gaps but not
-// the parts of these gaps. The result is a pure function of these observations, so tests can use scenarios with
-// known results. Durations count from the time at which the fault is due, and may be negative.
+// There are two sources: probes every probeInterval, and the logs of Go nodes. Without a driver.Prober there are no steps
+// of the cluster. The result is a pure function of these observations, so tests can use scenarios with known results.
+// Durations count from the time at which the fault is due, and may be negative.
 //
 // A Monitor and its watches are safe for concurrent use.
 package failover
@@ -28,38 +28,29 @@ import (
 
 const stallThreshold = 500 * time.Millisecond // a longer wait is attributed to the fault
 
-// Config describes the cluster and the load. Topic names are the names on the target, and consumer groups are
-// identified by their index in Groups.
+// Config describes the cluster and the load. Topic names are the names on the target.
 type Config struct {
 	Now        func() time.Time
 	Nodes      func() []profiles.Node
 	Prober     driver.Prober // nil if the target cannot be probed
 	ProbeTopic string        // has one queue on each broker, and is used only by the prober
-	SkipProbes bool          // a watch observes only the load; Prober still serves the queries before a fault
+	SkipProbes bool          // a watch sends no probes; Prober still serves the queries before a fault
 	Topics     []string      // of the load
-	Groups     []string
-	Readers    map[string][]int     // by topic: the groups that should receive all of its messages
-	IsEmpty    func(group int) bool // reports whether a group has no members at the moment
-	// OneWay means that no send is acknowledged, so that nothing shows which deliveries consumers are waiting for.
-	OneWay bool
-	// Fetch calls Sampler.Export of all generators, and returns nil for each generator that fails.
-	Fetch    func(more bool) ([][]byte, error)
-	OnLeader func(address string) // is called when the probes find a new controller leader
+	// TrackLocations calls Locator.SetActive of all generators.
+	TrackLocations func(on bool)
+	OnLeader       func(address string) // is called when the probes find a new controller leader
 }
 
-// Monitor passes the generators' samples to the faults that are being watched.
+// Monitor has the faults that are being watched.
 type Monitor struct {
-	cfg     Config
-	mu      sync.Mutex
-	watches []*observations
-	latest  *Watch
-
-	fetchMu sync.Mutex // is taken before mu
-	pending []sample   // of generators that are ahead of the others
+	cfg      Config
+	changing chan struct{} // a lock that is held while the generators are called; it guards the fields below
+	watches  int
+	latest   *Watch
 }
 
 // NewMonitor returns a monitor that watches nothing yet.
-func NewMonitor(c Config) *Monitor { return &Monitor{cfg: c} }
+func NewMonitor(c Config) *Monitor { return &Monitor{cfg: c, changing: make(chan struct{}, 1)} }
 
 // Watch is the observation of one fault.
 type Watch struct {
@@ -72,54 +63,52 @@ type Watch struct {
 	superseded atomic.Bool
 }
 
-// Watch begins to observe the load, the cluster and the nodes' logs for a fault that is due at a time in
+// Watch begins to observe the cluster and the nodes' logs for a fault that is due at a time in
 // the near future. The caller must call Stop.
 func (w *Monitor) Watch(ctx context.Context, target Target, at time.Time) *Watch {
 	seen := newObservations(at, at.Sub(w.cfg.Now()))
-	seen.master, seen.readers, seen.isEmpty, seen.oneWay = target.Master, w.cfg.Readers, w.cfg.IsEmpty, w.cfg.OneWay
+	seen.master = target.Master
 	seen.unprobed = w.cfg.Prober == nil || w.cfg.SkipProbes || target.Broker == ""
 	if target.Role == faults.Master || target.Role == faults.Slave || faults.SelectsAll(target.Name) {
 		seen.targetAddr = target.Address
 	}
 	watch := &Watch{monitor: w, broker: target.Broker, obs: seen, logs: nodeLogs(w.cfg.Nodes())}
 	ctx, watch.cancel = context.WithCancel(ctx)
-	w.mu.Lock()
+	if !seen.unprobed {
+		watch.probing.Go(func() { (&prober{cfg: &w.cfg, obs: seen, target: &target}).run(ctx) })
+	}
+
+	defer w.lock()()
 	if w.latest != nil {
 		w.latest.superseded.Store(true)
 		w.latest.obs.recordNextFault(at)
 	}
-	w.latest, w.watches = watch, append(w.watches, seen)
-	w.mu.Unlock()
-	if !seen.unprobed {
-		watch.probing.Go(func() { (&prober{cfg: &w.cfg, obs: seen, target: &target}).run(ctx) })
-	}
-	w.fetch(nil) // the generators must observe before the fault is injected
-	watch.probing.Go(func() { w.fetchUntilDone(ctx) })
+	w.latest = watch
+	w.watches++
+	w.cfg.TrackLocations(true)
 	return watch
+}
+
+func (w *Monitor) lock() (unlock func()) {
+	w.changing <- struct{}{}
+	return func() { <-w.changing }
 }
 
 // Stop ends the observation and waits for the probes in flight.
 func (w *Watch) Stop() {
 	w.cancel()
 	w.probing.Wait()
-	w.monitor.fetch(w.obs)
-}
 
-// endWatch removes s from the watches. It returns the watches from before the removal, and whether any watch
-// remains.
-func (w *Monitor) endWatch(s *observations) (before []*observations, more bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	before = slices.Clone(w.watches)
-	w.watches = slices.DeleteFunc(w.watches, func(other *observations) bool { return other == s })
-	return before, len(w.watches) > 0
+	defer w.monitor.lock()()
+	w.monitor.watches--
+	w.monitor.cfg.TrackLocations(w.monitor.watches > 0)
 }
 
 // Superseded reports whether a later fault is being watched, which may be the cause of what happens now.
 func (w *Watch) Superseded() bool { return w.superseded.Load() }
 
-// ClientsStalled reports whether some client has been waiting for so long that the fault must be the cause.
-func (w *Watch) ClientsStalled() bool { return w.obs.longestWait(w.now()) > stallThreshold }
+// ProbesStalled reports whether a new producer has been waiting for so long that the fault must be the cause.
+func (w *Watch) ProbesStalled() bool { return w.obs.probeWait(w.now()) > stallThreshold }
 
 // MasterPublished reports whether the name servers have published a new master, or the old master again.
 func (w *Watch) MasterPublished() bool {
@@ -128,19 +117,13 @@ func (w *Watch) MasterPublished() bool {
 	return w.obs.published.seen
 }
 
-// Decompose adds the gaps and the steps of the recovery to f, whose Gap must not be nil. Call it after Stop.
-func (w *Watch) Decompose(f *results.Fault, injectedAt time.Time) {
+// AddProbeResults adds the gaps of new clients and the cluster's steps to f, whose Gap must not be nil. Call it after Stop.
+func (w *Watch) AddProbeResults(f *results.Fault, injectedAt time.Time) {
 	w.obs.refine(w.logs, w.broker)
-	w.obs.decompose(f, injectedAt.Sub(w.obs.dueAt), w.now(), func(g int) string { return w.monitor.cfg.Groups[g] })
-	w.obs.addReplayNotes(f)
+	w.obs.addProbeResults(f, injectedAt.Sub(w.obs.dueAt), w.now())
 }
 
-// now returns the time up to which the load has been observed.
-func (w *Watch) now() time.Duration {
-	w.obs.mu.Lock()
-	defer w.obs.mu.Unlock()
-	return w.obs.replayed.until
-}
+func (w *Watch) now() time.Duration { return w.monitor.cfg.Now().Sub(w.obs.dueAt) }
 
 // CountInSyncSlaves returns how many replicas could replace the master now. alone reports whether the
 // master is the only replica.

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"io"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -18,11 +17,9 @@ import (
 type observations struct {
 	mu         sync.Mutex
 	dueAt      time.Time
-	began      time.Duration // when the observation began
 	targetAddr string        // "" unless the fault hits a replica
 	master     string        // address of the master before the fault; "" if unknown
-	unprobed   bool          // only the load is observed
-	oneWay     bool          // see Config.OneWay
+	unprobed   bool          // there are no probes
 	nextFault  time.Duration // when the next fault is due, or never
 
 	controllerPoll, routePoll time.Duration // when the last poll that got a response was sent
@@ -32,29 +29,10 @@ type observations struct {
 	routeWasEmpty             bool // at some time since the fault
 	switched                  transition
 	lastRejected              map[string]time.Duration // by address: when the last failed probe was sent
-	newProducers              *outageTracker           // probes, each with a route lookup and a new connection
+	newProducers              *gapTracker              // probes, each with a route lookup and a new connection
 
-	newConsumers *outageTracker // served when a probe's message becomes readable
-	readable     int64          // last observed number of readable messages
-	anyQueue     *outageTracker // sends of the load
-	sends        map[driver.Queue]*outageTracker
-	consumed     map[groupQueue]*consumerTracker
-	replayed     replayState
-	// See Config for readers and isEmpty, which may be nil.
-	readers map[string][]int
-	isEmpty func(group int) bool
-}
-
-// consumerTracker tracks one consumer group on one queue.
-type consumerTracker struct {
-	*outageTracker
-	highestOffset int64
-	newest        time.Duration // the latest intended time of a message that the group has received
-}
-
-type groupQueue struct {
-	group int
-	queue driver.Queue
+	newConsumers *gapTracker // served when a probe's message becomes readable
+	readable     int64       // last observed number of readable messages
 }
 
 // transition is a step of the recovery. The step happened between notBefore, which is the last poll that did not show
@@ -73,13 +51,12 @@ func polledTransition(notBefore, now time.Duration, detail string) transition {
 
 func newObservations(at time.Time, before time.Duration) *observations {
 	return &observations{
-		dueAt: at, began: -before, nextFault: never, lastRejected: map[string]time.Duration{}, newProducers: newOutageTracker(-before),
-		newConsumers: newOutageTracker(-before), anyQueue: newOutageTracker(-before),
-		sends: map[driver.Queue]*outageTracker{}, consumed: map[groupQueue]*consumerTracker{},
+		dueAt: at, nextFault: never, lastRejected: map[string]time.Duration{}, newProducers: newGapTracker(-before),
+		newConsumers: newGapTracker(-before),
 	}
 }
 
-// recordNextFault records that later outages belong to another fault. The current fault is still watched until its
+// recordNextFault records that later gaps belong to another fault. The current fault is still watched until its
 // node is back.
 func (s *observations) recordNextFault(at time.Time) {
 	s.mu.Lock()
@@ -166,104 +143,11 @@ func (s *observations) recordReadable(now time.Duration, newest int64) {
 	}
 }
 
-// recordResult records the result of a send of the load.
-func (s *observations) recordResult(m *driver.Message, r *driver.Result, now time.Time) {
+// probeWait returns how long a new producer has been waiting.
+func (s *observations) probeWait(now time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	requested, called, at := m.Intended.Sub(s.dueAt), m.Called.Sub(s.dueAt), now.Sub(s.dueAt)
-	if r.Outcome == driver.Unsent && r.Broker == "" { // no queue was known
-		s.anyQueue.recordRejected(requested, at)
-		s.rejectAll(m.Topic, requested, at)
-		return
-	}
-	queue, acked := driver.Queue{Broker: r.Broker, ID: r.Queue}, r.Outcome == driver.Acked
-	for _, q := range []*outageTracker{s.anyQueue, s.sendTracker(queue, requested)} {
-		if acked {
-			q.recordOvertaken(called)
-			q.recordServed(requested, called, at)
-		} else {
-			q.recordRejected(requested, at)
-		}
-	}
-	for _, g := range s.readers[m.Topic] {
-		if s.groupIsEmpty(g) {
-			continue
-		}
-		c := s.consumeTracker(groupQueue{g, queue}, requested)
-		// The message may have been delivered before its acknowledgement arrived. Without an offset, only the
-		// message's age shows that.
-		switch {
-		case !acked:
-			c.recordRejected(requested, at) // the group would have consumed the message
-		case called < s.began: // the message may have been delivered before the observation began
-		case r.Offset > c.highestOffset, s.unprobed && r.Offset < 0 && requested > c.newest+probeInterval:
-			c.recordWaiting(at)
-		}
-	}
-}
-
-// rejectAll records that no queue of a topic was known. It is called with s.mu held.
-func (s *observations) rejectAll(topic string, requested, at time.Duration) {
-	for _, q := range s.sends {
-		q.recordRejected(requested, at)
-	}
-	for k, q := range s.consumed {
-		if slices.Contains(s.readers[topic], k.group) {
-			q.recordRejected(requested, at)
-		}
-	}
-}
-
-// sendTracker requires s.mu.
-func (s *observations) sendTracker(queue driver.Queue, requested time.Duration) *outageTracker {
-	q := s.sends[queue]
-	if q == nil {
-		q = newOutageTracker(min(0, requested))
-		s.sends[queue] = q
-	}
-	return q
-}
-
-func (s *observations) groupIsEmpty(group int) bool { return s.isEmpty != nil && s.isEmpty(group) }
-
-// consumeTracker requires s.mu.
-func (s *observations) consumeTracker(k groupQueue, requested time.Duration) *consumerTracker {
-	c := s.consumed[k]
-	if c == nil {
-		c = &consumerTracker{newOutageTracker(min(0, requested)), -1, -never}
-		s.consumed[k] = c
-	}
-	return c
-}
-
-// recordDelivery records that a consumer group received a message of the load for the first time.
-func (s *observations) recordDelivery(group int, intended int64, r *driver.Received, now time.Time) {
-	if s.oneWay {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	requested := time.Unix(0, intended).Sub(s.dueAt)
-	c := s.consumeTracker(groupQueue{group, driver.Queue{Broker: r.Broker, ID: r.Queue}}, requested)
-	c.recordOvertaken(requested)
-	c.recordServed(requested, requested, now.Sub(s.dueAt))
-	c.highestOffset, c.newest = max(c.highestOffset, r.Offset), max(c.newest, requested)
-}
-
-// longestWait returns the longest current wait of any producer, consumer or probe.
-func (s *observations) longestWait(now time.Duration) time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	longest := s.newProducers.currentWait(now)
-	for _, q := range s.sends {
-		longest = max(longest, q.currentWait(now))
-	}
-	for k, q := range s.consumed {
-		if !s.groupIsEmpty(k.group) {
-			longest = max(longest, q.currentWait(now))
-		}
-	}
-	return longest
+	return s.newProducers.currentWait(now)
 }
 
 // Go nodes log stable lines when a controller loses a master, when the controller elects a new master, when the new

@@ -26,8 +26,8 @@ type Control interface {
 	Start(ctx context.Context, at time.Time) error
 	// Report returns what was observed since the last call. Calls must not overlap.
 	Report(ctx context.Context, r observation.Request) (*observation.Report, error)
-	// Sample is failover.Sampler.Export.
-	Sample(ctx context.Context, more bool) ([]byte, error)
+	// TrackLocations sets whether the generator remembers where messages are stored, for Locate.
+	TrackLocations(ctx context.Context, on bool) error
 	// Pause pauses the members of a group, unless a longer pause is in effect.
 	Pause(ctx context.Context, p Pause) error
 	// Leave closes a member, which commits its offsets. The member is gone even after an error.
@@ -41,7 +41,7 @@ type Control interface {
 	// Stop ends the load, waits at most grace for the results of sends, and returns when all clients are closed.
 	Stop(ctx context.Context, grace time.Duration) error
 	// Locate returns where a message was stored, or nil unless the message was acknowledged while the generator was
-	// sampling.
+	// tracking locations.
 	Locate(ctx context.Context, id MessageID) (*failover.Location, error)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/outage"
 	"rmqbench/workloads/payload"
 )
 
@@ -23,8 +24,9 @@ const (
 // deliveryLog sums up where the messages of one member spent their time. It allocates only for a queue's first message
 // after a report.
 type deliveryLog struct {
-	group  string
-	member int
+	group    string
+	member   int
+	activity *outage.Activity
 
 	mu    sync.Mutex
 	times map[deliveryKey]*results.DeliveryTimes
@@ -78,12 +80,23 @@ type deliveryLogs struct {
 	logs []*deliveryLog
 }
 
-func (d *deliveryLogs) open(group string, member int) *deliveryLog {
+func (d *deliveryLogs) open(group string, member int, activity *outage.Activity) *deliveryLog {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	l := &deliveryLog{group: group, member: member, times: map[deliveryKey]*results.DeliveryTimes{}}
+	l := &deliveryLog{group: group, member: member, activity: activity, times: map[deliveryKey]*results.DeliveryTimes{}}
 	d.logs = append(d.logs, l)
 	return l
+}
+
+// takeMarks appends the marks of all members' activity to out.
+func (d *deliveryLogs) takeMarks(out []outage.Mark, now time.Duration) []outage.Mark {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	for _, l := range d.logs {
+		out = l.activity.Take(out, now)
+	}
+	return outage.Merge(out)
 }
 
 // take empties all logs.

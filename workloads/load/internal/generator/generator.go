@@ -211,14 +211,15 @@ func (g *Generator) Report(_ context.Context, request observation.Request) (*obs
 	return g.reporter.report(request, closed), nil
 }
 
-// Sample implements Control.
-func (g *Generator) Sample(_ context.Context, more bool) ([]byte, error) {
-	return g.observer.samples.Export(g.clock.Timestamp(), g.shard.of, more)
+// TrackLocations implements Control.
+func (g *Generator) TrackLocations(_ context.Context, on bool) error {
+	g.observer.locator.SetActive(on)
+	return nil
 }
 
 // Locate implements Control.
 func (g *Generator) Locate(_ context.Context, id MessageID) (*failover.Location, error) {
-	return g.observer.samples.Locate(id.Producer, id.Sequence), nil
+	return g.observer.locator.Locate(id.Producer, id.Sequence), nil
 }
 
 // AwaitQuota implements Control.

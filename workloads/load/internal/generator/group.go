@@ -76,6 +76,7 @@ func (g *group) join(ctx context.Context, d driver.Driver, request Member) (err 
 		cfg.Reply = m.reply
 	}
 	if m.consumer, err = d.NewConsumer(ctx, cfg); err != nil {
+		m.deliveries.close()
 		return err
 	}
 	g.mu.Lock()

@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"rmqbench/results/i18n"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/internal/random"
 	"rmqbench/workloads/load/internal/clock"
 	"rmqbench/workloads/load/internal/observation"
+	"rmqbench/workloads/load/internal/outage"
 	"rmqbench/workloads/payload"
 )
 
@@ -37,8 +39,8 @@ func newMember(g *group, request Member) *member {
 	m := &member{
 		group: g, subscriber: g.observer.journal.SubscriberOf(g.index, n), name: g.layout.MemberName(c, n),
 		slowdown: request.Slowdown, workers: make(chan *worker, threads), leaving: make(chan struct{}),
-		deliveries: g.observer.deliveries.open(c.Name, n),
 	}
+	m.deliveries = g.observer.deliveries.open(c.Name, n, outage.NewActivity(m.subscriber, threads))
 	if c.Reply.Kind != "" {
 		seed := random.NewStream(g.layout.Plan.Seed, random.PurposeReplies, uint64(g.index), uint64(n))
 		m.replies = random.NewSampler(c.Reply, uint64(seed))
@@ -60,6 +62,7 @@ func (m *member) handle(r *driver.Received) error {
 		d = m.remainingPause()
 	}
 	now := m.clock.Timestamp()
+	m.deliveries.activity.AddDelivery(r.Broker, r.Queue, m.timeOfRun(now))
 	id, own, failed := m.recordDelivery(r, now)
 	if !own { // a foreign message is not processed, so that it delays no message of the run
 		if r.Stored.Before(m.setupBegan) {
@@ -70,16 +73,30 @@ func (m *member) handle(r *driver.Received) error {
 	var processing time.Duration
 	if m.processes {
 		w := <-m.workers
+		began := m.timeOfRun(m.clock.Timestamp())
+		m.deliveries.activity.AddWork(r.Broker, 1, began)
 		processing = w.work(m.slowdown, m.leaving)
+		m.deliveries.activity.AddWork(r.Broker, -1, began+processing)
 		m.workers <- w
 	}
 	if !m.layout.Plan.ConsumesOnly() {
 		m.recordTimes(r, &id, now, processing)
 	}
+	if failed && m.spec.Mode == workloads.Orderly && r.Attempt < m.spec.MaxReconsume {
+		m.deliveries.activity.AddRetry(r.Broker, r.Queue, m.timeOfRun(now))
+	}
 	if failed {
 		return errPlannedFailure
 	}
 	return nil
+}
+
+// timeOfRun converts a timestamp. It returns 0 before the load begins.
+func (m *member) timeOfRun(at time.Time) time.Duration {
+	if !m.clock.HasStart() {
+		return 0
+	}
+	return max(0, time.Duration(at.UnixNano()-m.clock.Start.UnixNano()))
 }
 
 // recordDelivery writes a delivery to the journal. failed reports whether the plan says that the handler fails on
@@ -94,7 +111,6 @@ func (m *member) recordDelivery(r *driver.Received, now time.Time) (id payload.I
 	if !own {
 		return id, false, false
 	}
-	o.samples.RecordDelivery(m.index, max(id.Intended, id.Due*int64(time.Millisecond)), r, now)
 	if failed = m.spec.Fail.Share > 0 && payload.ShouldFail(m.spec.Fail, m.layout.Plan.Seed, m.index, id, r.Attempt); failed {
 		o.journal.RecordHandlerFailure(m.subscriber, id, now.UnixNano())
 	}

@@ -18,7 +18,7 @@ import (
 type observer struct {
 	journal  *ledger.Journal
 	recorder *recorder.Recorder
-	samples  *failover.Sampler
+	locator  failover.Locator
 	errors   *clientErrors
 	due      recorder.Grid[int64] // messages that came due since the last report, by phase and producer group; guarded by source.mu
 
@@ -33,7 +33,6 @@ func newObserver(cfg Config, c *clock.Run) *observer {
 	phases, producers := len(c.Phases), len(plan.Producers)
 	o := &observer{
 		recorder: recorder.New(4*runtime.NumCPU(), phases, producers, producers+len(plan.Consumers)),
-		samples:  failover.NewSampler(cfg.Layout.Readers()),
 		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
 		due:      recorder.NewGrid[int64](phases, producers),
 	}

@@ -95,8 +95,8 @@ func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 	if r.Outcome == driver.Broken || r.Outcome == driver.Unsent {
 		i.observer.lastDisconnect.Store(now.UnixNano())
 	}
-	if !m.OneWay {
-		i.observer.samples.RecordResult(m, &r, now)
+	if r.Outcome == driver.Acked {
+		i.observer.locator.RecordAck(m, &r)
 	}
 	if i.sequencer != nil {
 		i.sequencer.release(m)

@@ -25,11 +25,11 @@ const (
 	awaitQuotaMethod     command[int]           = "load.awaitQuota"
 	endPhaseMethod       command[PhaseEnd]      = "load.endPhase"
 	awaitSentMethod      command[rpc.None]      = "load.awaitSent"
+	trackMethod          command[bool]          = "load.trackLocations"
 	stopMethod           command[time.Duration] = "load.stop"
 
 	nowMethod    rpc.Method[rpc.None, time.Time]           = "load.now"
 	reportMethod rpc.Method[observation.Request, []byte]   = "load.report"
-	sampleMethod rpc.Method[bool, []byte]                  = "load.sample"
 	locateMethod rpc.Method[MessageID, *failover.Location] = "load.locate"
 )
 
@@ -45,9 +45,9 @@ func Serve(conn *rpc.Conn, g Control) {
 	handle(conn, awaitQuotaMethod, g.AwaitQuota)
 	handle(conn, endPhaseMethod, g.EndPhase)
 	handle(conn, awaitSentMethod, func(ctx context.Context, _ rpc.None) error { return g.AwaitSent(ctx) })
+	handle(conn, trackMethod, g.TrackLocations)
 	handle(conn, stopMethod, g.Stop)
 	nowMethod.Handle(conn, func(ctx context.Context, _ rpc.None) (time.Time, error) { return g.Now(ctx) })
-	sampleMethod.Handle(conn, g.Sample)
 	locateMethod.Handle(conn, g.Locate)
 	// The reports of a run are one gob stream, so that their types are described once. JSON costs the coordinator too much.
 	var encoded bytes.Buffer
@@ -123,8 +123,8 @@ func (r remote) Now(ctx context.Context) (time.Time, error) {
 	return nowMethod.Call(ctx, r.conn, rpc.None{})
 }
 
-func (r remote) Sample(ctx context.Context, more bool) ([]byte, error) {
-	return sampleMethod.Call(ctx, r.conn, more)
+func (r remote) TrackLocations(ctx context.Context, on bool) error {
+	return call(ctx, r, trackMethod, on)
 }
 
 func (r remote) Locate(ctx context.Context, id MessageID) (*failover.Location, error) {

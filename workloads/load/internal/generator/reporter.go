@@ -81,7 +81,7 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 		return out
 	}
 	if r.clock.HasStart() {
-		marks := o.recorder.TakeMarks()
+		marks := o.deliveries.takeMarks(o.recorder.TakeMarks(), r.clock.Elapsed())
 		r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that the stall delayed
 		out.Marks, r.heartbeat.Stalls = append(marks, r.heartbeat.Stalls...), nil
 	}

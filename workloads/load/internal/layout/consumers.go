@@ -75,16 +75,3 @@ func (l *Layout) Classify(r *driver.Received, earlierRuns []uint64) (own, foreig
 	id, own := payload.SentBy(l.Run, r)
 	return own, !own && !slices.Contains(earlierRuns, id.Run)
 }
-
-// Readers returns, for each topic on the target, the groups that should receive all of its messages from their queues.
-func (l *Layout) Readers() map[string][]int {
-	readers := map[string][]int{}
-	for g, c := range l.Plan.Consumers {
-		if c.SQL == "" && (c.Tags == "" || c.Tags == "*") && !l.Pops(&c) {
-			for _, topic := range l.Topics[c.Topic].Names {
-				readers[topic] = append(readers[topic], g)
-			}
-		}
-	}
-	return readers
-}

@@ -23,7 +23,7 @@ type Request struct {
 type Report struct {
 	Journal *ledger.Entries // nil after the first report with Final
 	Errors  []recorder.ErrorCount
-	Marks   []outage.Mark // of the generator's sends and stalls
+	Marks   []outage.Mark // of the generator's sends, deliveries and stalls
 	// LastDisconnect is when a connection was last missing or broken, in Unix nanoseconds.
 	LastDisconnect int64
 	// Declined is set once a guarded group has received a foreign message.

@@ -10,24 +10,39 @@ import (
 )
 
 const (
-	evidenceHorizon = time.Minute // how long after a silence the sends that waited during the silence may still end
-	handoffTime     = time.Second // how long clients may take to notice a change of the route
+	evidenceHorizon = time.Minute     // how long after a silence the sends that waited during the silence may still end
+	handoffTime     = time.Second     // how long clients may take to notice a change of the route
+	maxRequestGap   = 5 * time.Second // between two results under load, because a send that hangs ends after some seconds
 )
 
 // Detector turns marks into outages. Its memory does not grow with the length of a run. The zero value is ready for use.
 type Detector struct {
 	// MeasuredFrom is the end of the warm-up. Outages that end by then are not in the totals.
 	MeasuredFrom time.Duration
+	// Observed is the time up to which marks of the kind Awaited have been added.
+	Observed time.Duration
 
-	pending           []Mark
-	sends, deliveries []*service // by broker, of which the first is results.Unattributed
-	unrouted          []string   // brokers
+	pending      []Mark
+	subscribers  []*subscriber
+	sends        []*service    // by broker, of which the first is results.Unattributed
+	ongoingUntil time.Duration // the latest time at which clients waited in an outage that has not ended
+	unrouted     []string      // brokers
 	// lastAck is the latest tick in which a send was acknowledged, and lastSend the latest tick in which a send ended.
 	lastAck, lastSend time.Duration
 	hasAck            bool
 
 	outages []results.Outage // the outages that are final
 	totals  map[string]results.OutageTotals
+}
+
+// AddSubscriber adds the subscriber with the next index. All subscribers must be added before the first mark.
+func (d *Detector) AddSubscriber(s Subscriber) {
+	d.subscribers = append(d.subscribers, &subscriber{Subscriber: s})
+}
+
+// AddFault records that a fault was injected into a broker or, with "", into an unknown part of the target.
+func (d *Detector) AddFault(broker string, at time.Duration) {
+	d.Add(Mark{Kind: disrupted, Broker: broker, First: at, At: at + handoffTime})
 }
 
 // Add queues marks for Advance.
@@ -46,7 +61,7 @@ func (d *Detector) AddRouteChange(broker, before, after string, since, at time.D
 	}
 	d.Add(Mark{Kind: kind, Broker: broker, At: at})
 	if before != "" {
-		d.Add(Mark{Kind: lostMaster, Broker: broker, First: since, At: at + handoffTime})
+		d.Add(Mark{Kind: disrupted, Broker: broker, First: since, At: at + handoffTime})
 	}
 }
 
@@ -58,56 +73,97 @@ func (d *Detector) Advance(until time.Duration) (events []results.LiveEvent) {
 		d.addBroker(results.Unattributed, 0)
 	}
 	d.replay(until)
-	sendOutages := map[*service][]sendOutage{}
-	for _, v := range slices.Concat(d.sends, d.deliveries) {
-		if !v.isInUse() {
+
+	d.ongoingUntil = -never
+	sendOutages := map[string][]sendOutage{}
+	for _, v := range d.sends {
+		if v.isInUse() {
+			events, sendOutages[v.broker] = d.advanceProducers(events, v, until)
+		}
+	}
+	return append(events, d.advanceConsumers(until, sendOutages)...)
+}
+
+// isFinal reports whether no more evidence can arrive for a silence with this end.
+func isFinal(end, until time.Duration) bool { return until == never || end+evidenceHorizon < until }
+
+// advanceProducers is the part of Advance for the sends to one broker. It appends to events.
+func (d *Detector) advanceProducers(
+	events []results.LiveEvent, v *service, until time.Duration,
+) (_ []results.LiveEvent, found []sendOutage) {
+	v.setLimit()
+	v.current().demand.to = d.lastSend
+	for i := range v.silences {
+		s := &v.silences[i]
+		if !s.isSendOutage() {
 			continue
 		}
-		v.setLimit()
-		v.current().demand.to = d.lastSend
-		isFinal := func(s silence) bool { return until == never || s.to+evidenceHorizon < until }
-		sends := sendOutages[d.senderOf(v.broker)]
-		for i := range v.silences {
-			s := &v.silences[i]
-			if v.clients == results.Producers && !s.isSendOutage() ||
-				v.clients == results.Consumers && !s.isDeliveryOutage(sends) {
-				continue
-			}
-			e, open := s.extent()
-			sendOutages[v] = append(sendOutages[v], sendOutage{e, s.lastTried})
-			o := results.Outage{
-				Clients: v.clients, Broker: v.broker, AtMillis: e.from.Milliseconds(), Millis: e.length().Milliseconds(),
-				ResolutionMillis: s.resolution().Milliseconds(), Open: open, Unrecovered: s.to == never,
-			}
-			switch {
-			case s.to != never && s.reported < ended:
-				events, s.reported = append(events, o.EndEvent()), ended
-			case s.reported < begun:
-				events, s.reported = append(events, o.BeginEvent()), begun
-			}
-			if isFinal(*s) {
-				d.keep(o)
-			}
+
+		e, open := s.extent()
+		o := results.Outage{
+			Clients: results.Producers, Broker: v.broker, AtMillis: e.from.Milliseconds(), Millis: e.length().Milliseconds(),
+			ResolutionMillis: s.resolution().Milliseconds(), Open: open, Unrecovered: s.to == never,
 		}
-		if until != never {
-			v.silences = slices.DeleteFunc(v.silences, isFinal)
+		if !open {
+			o.ResumedMillis = max(e.from, s.resumed).Milliseconds()
 		}
+
+		events = d.report(events, o, &s.reported, s.to != never)
+		if isFinal(s.to, until) {
+			d.keep(o)
+		}
+		found = append(found, sendOutage{
+			span: e, lastTried: s.lastTried, open: open, unrecovered: o.Unrecovered, isFinal: isFinal(s.to, until),
+		})
+	}
+
+	if until != never {
+		v.silences = slices.DeleteFunc(v.silences, func(s silence) bool { return isFinal(s.to, until) })
+	}
+	return events, found
+}
+
+// report appends the beginning or the end of an outage to events, unless it has been reported.
+func (d *Detector) report(events []results.LiveEvent, o results.Outage, reported *progress, hasEnded bool) []results.LiveEvent {
+	if !hasEnded {
+		d.ongoingUntil = max(d.ongoingUntil, time.Duration(o.EndMillis())*time.Millisecond)
+	}
+
+	switch {
+	case hasEnded && *reported < ended:
+		events, *reported = append(events, o.EndEvent()), ended
+	case *reported < begun:
+		events, *reported = append(events, o.BeginEvent()), begun
 	}
 	return events
 }
 
-// Finish replays the remaining marks, and returns the last events, Run.Outages and Run.OutageTotals. Finish must be the
-// last call.
-func (d *Detector) Finish() ([]results.LiveEvent, []results.Outage, map[string]results.OutageTotals) {
+// IsOngoing reports whether the last call of Advance found an outage in which clients still waited shortly before now.
+func (d *Detector) IsOngoing(now time.Duration) bool {
+	return d.totals != nil && now-d.ongoingUntil <= maxRequestGap
+}
+
+// Finish replays the remaining marks, and returns the last events, Run.Outages and Run.OutageTotals. The totals have an
+// entry for each kind of clients in measured, and for each kind that had an outage. Finish must be the last call.
+func (d *Detector) Finish(measured ...string) ([]results.LiveEvent, []results.Outage, map[string]results.OutageTotals) {
 	events := d.Advance(never)
-	for _, v := range slices.Concat(d.sends, d.deliveries) {
-		if v.served == 0 && v.current().reported == 0 {
-			continue
+	limits := map[string]time.Duration{results.Producers: minLimit, results.Consumers: minLimit}
+	for _, v := range d.sends {
+		if v.isInUse() {
+			limits[results.Producers] = max(limits[results.Producers], v.current().limit)
 		}
-		t := d.totals[v.clients]
-		t.LimitMillis = max(t.LimitMillis, v.current().limit.Milliseconds())
-		d.totals[v.clients] = t
 	}
+	if slices.ContainsFunc(d.subscribers, func(s *subscriber) bool { return s.ReadsHeldBack }) {
+		limits[results.Consumers] = firstLimit
+	}
+
+	for clients, limit := range limits {
+		if t, hadOutage := d.totals[clients]; hadOutage || slices.Contains(measured, clients) {
+			t.LimitMillis = limit.Milliseconds()
+			d.totals[clients] = t
+		}
+	}
+
 	slices.SortFunc(d.outages, func(a, b results.Outage) int {
 		return cmp.Or(cmp.Compare(a.AtMillis, b.AtMillis), strings.Compare(b.Clients, a.Clients), strings.Compare(a.Broker, b.Broker))
 	})
@@ -151,9 +207,10 @@ func (d *Detector) apply(m Mark, lastSend time.Duration) {
 		find(d.sends, m.Broker).serve(m, lastSend)
 		d.hasAck = true
 		d.lastAck, d.lastSend = max(d.lastAck, m.At), max(d.lastSend, m.At)
-	case Delivered:
-		d.addBroker(m.Broker, m.At)
-		find(d.deliveries, m.Broker).serve(m, lastSend)
+	case Delivered, Awaited, Held, Rebalanced:
+		if m.Subscriber < len(d.subscribers) {
+			d.subscribers[m.Subscriber].apply(m)
+		}
 	case Failed, Unreachable:
 		d.lastSend = max(d.lastSend, m.At)
 		d.addBroker(m.Broker, m.At)
@@ -169,20 +226,23 @@ func (d *Detector) apply(m Mark, lastSend time.Duration) {
 				}
 			}
 		}
-	case Late:
-		for _, v := range d.deliveries {
-			v.addLateCall(m)
-		}
 	case Stalled:
-		for _, v := range slices.Concat(d.sends, d.deliveries) {
+		for _, v := range d.sends {
 			v.addStall(span{m.First, m.At})
+		}
+		for _, s := range d.subscribers {
+			s.hold(span{m.First, m.At})
 		}
 	case leftRoute:
 		d.unrouted = append(d.unrouted, m.Broker)
 	case joinedRoute:
 		d.unrouted = slices.DeleteFunc(d.unrouted, func(b string) bool { return b == m.Broker })
-	case lostMaster:
-		d.senderOf(m.Broker).markHandoff(span{m.First, m.At})
+	case disrupted:
+		for _, v := range d.sends {
+			if m.Broker == "" || v == d.senderOf(m.Broker) {
+				v.markHandoff(span{m.First, m.At})
+			}
+		}
 	}
 }
 
@@ -191,11 +251,6 @@ func (d *Detector) noteAcks(tick time.Duration) {
 	for _, broker := range d.unrouted {
 		if v := find(d.sends, broker); v != nil && v.served > 0 && v.current().from < tick {
 			v.addWait(Mark{Kind: Failed, At: tick, First: tick, Last: tick})
-		}
-	}
-	for _, v := range d.deliveries {
-		if s := v.current(); s.from < tick && d.senderOf(v.broker).current().from == tick {
-			s.acked.add(tick)
 		}
 	}
 }
@@ -215,17 +270,15 @@ func find(all []*service, broker string) *service {
 	return nil
 }
 
-// addBroker adds the services of a broker if the broker is new. at is the time of the first mark that names the broker.
+// addBroker adds the service of a broker if the broker is new. at is the time of the first mark that names the broker.
 func (d *Detector) addBroker(broker string, at time.Duration) {
 	if find(d.sends, broker) != nil {
 		return
 	}
-	add := func(all []*service, clients string) []*service {
-		first := newSilence(at)
-		if len(all) > 0 && all[0].served == 0 { // the marks so far that named no broker apply to this broker
-			first = *all[0].current()
-		}
-		return append(all, &service{clients: clients, broker: broker, silences: []silence{first}})
+
+	first := newSilence(at)
+	if len(d.sends) > 0 && d.sends[0].served == 0 { // the marks so far that named no broker apply to this broker
+		first = *d.sends[0].current()
 	}
-	d.sends, d.deliveries = add(d.sends, results.Producers), add(d.deliveries, results.Consumers)
+	d.sends = append(d.sends, &service{broker: broker, silences: []silence{first}})
 }

@@ -1,9 +1,9 @@
 // Package outage finds the times in which a broker did not serve the load, regardless of the cause.
 // docs/reference/results.md has the definition, and the comments here use its rule numbers.
 //
-// Generators condense their results into Marks, a few per broker and tick. Marks may be split, repeated and reordered
+// Generators condense their results and deliveries into Marks, a few per broker and tick. Marks may be split, repeated and reordered
 // without changing the result, so the marks of all stripes and generators are simply concatenated. The Detector replays
-// the marks in time order. Nothing here reads a clock or takes a lock, and times count from the start of the run.
+// the marks in time order. Nothing here reads a clock, and times count from the start of the run.
 package outage
 
 import (
@@ -24,22 +24,25 @@ type Kind uint8
 // The kinds of a Mark.
 const (
 	Acked       Kind = iota
-	Delivered        // a first delivery to a steady group
+	Delivered        // a subscriber received a message, or was processing one
 	Failed           // any other failure of a send
 	Unreachable      // a send had no connection, or lost it
-	Late             // a send to any broker was intended for First, but called at At
 	Stalled          // a generator did not run from First until At
+	Awaited          // from First until At, a subscriber had not received a message that was acknowledged and due
+	Held             // from First until At, a subscriber had no members, was paused, or had a member without an idle handler
+	Rebalanced       // members joined or left a subscriber, or its offsets were reset
 	leftRoute
 	joinedRoute
-	lostMaster // between First and At
+	disrupted // the broker lost its master between First and At, or a fault was injected
 )
 
 // Mark summarizes the observations of one kind, broker and tick.
 type Mark struct {
 	Kind        Kind
 	Broker      string
+	Subscriber  int // index of Detector.Subscribers, for the kinds that describe a subscriber
 	At          time.Duration
-	First, Last time.Duration // the earliest and the latest call time of the sends; for deliveries, the intended times
+	First, Last time.Duration // the earliest and the latest call time of the sends
 
 	index int // replaces Broker within a Log
 }
@@ -66,14 +69,7 @@ func (l *Log) AddResult(broker int, o driver.Outcome, request bool, called, at t
 	l.Add(broker, kind, called, at)
 }
 
-// AddCall records when a send was called. Only a send that was late by more than maxBeatGap leaves a mark.
-func (l *Log) AddCall(intended, called time.Duration) {
-	if called-intended > maxBeatGap {
-		l.Add(0, Late, intended, called)
-	}
-}
-
-// Add records a result or a delivery. Brokers are numbered from 0.
+// Add records a result. Brokers are numbered from 0.
 func (l *Log) Add(broker int, kind Kind, called, at time.Duration) {
 	for len(l.latest) <= broker {
 		l.latest = append(l.latest, [Stalled]int{})
@@ -98,10 +94,13 @@ func (l *Log) Take(out []Mark, nameOf func(broker int) string) []Mark {
 	return out
 }
 
-// Merge sorts marks in place, and joins the marks of the same tick, kind and broker.
+// Merge sorts marks in place, and joins the marks of the same tick, kind, subscriber and broker.
 func Merge(marks []Mark) []Mark {
 	compare := func(a, b Mark) int {
-		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Kind, b.Kind), strings.Compare(a.Broker, b.Broker))
+		return cmp.Or(
+			cmp.Compare(a.At, b.At), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Subscriber, b.Subscriber),
+			strings.Compare(a.Broker, b.Broker),
+		)
 	}
 	slices.SortFunc(marks, compare)
 	out := marks[:0]

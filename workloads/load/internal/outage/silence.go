@@ -14,10 +14,8 @@ const (
 	historyTicks = 15 // the spacing and the usual wait are medians over this many served ticks
 	minTicks     = 5  // fewer consecutive failed ticks are scattered errors, not an outage
 	// firstLimit applies before a broker's first served tick, while clients connect and the usual wait is unknown. It is
-	// the default send timeout of RocketMQ's clients.
+	// the default send timeout of RocketMQ's clients. It also applies to consumers while they rebalance.
 	firstLimit = 3 * time.Second
-	// minDeliveryGap is the shortest outage for consumers.
-	minDeliveryGap = 100 * time.Millisecond
 
 	never = time.Duration(math.MaxInt64 / 2)
 )
@@ -27,6 +25,7 @@ type span struct{ from, to time.Duration }
 
 func (s span) length() time.Duration { return max(0, s.to-s.from) }
 func (s span) within(o span) span    { return span{max(s.from, o.from), min(s.to, o.to)} }
+func (s span) join(o span) span      { return span{min(s.from, o.from), max(s.to, o.to)} }
 
 // tickCount counts distinct ticks, which are added in order, up to minTicks.
 type tickCount struct {
@@ -49,16 +48,13 @@ type silence struct {
 	resumed        time.Duration // the earliest call that was served at the end of the silence
 	lastTried      time.Duration // the latest call that failed or was diverted
 	lastFailed     time.Duration // the latest tick in which such a call ended
-	lateness       time.Duration // the highest lateness of the sends that were called during a silence of deliveries
 	spacing, limit time.Duration
 	longestWait    time.Duration
 	stalled        time.Duration // the sum of the stalls of generators
 	stalledUntil   time.Duration
 
 	failed, unreachable   tickCount
-	acked                 tickCount // in a silence of deliveries
-	hasFailure, isHandoff bool      // see rule 4
-	followsSends          bool      // rule 6 has applied; the producers' outage may have expired since
+	hasFailure, isHandoff bool // see rule 4
 	reported              progress
 }
 
@@ -76,16 +72,13 @@ const (
 
 // addWait records that clients waited, unless the wait was outside the silence.
 func (s *silence) addWait(m Mark) {
-	if m.First >= s.to || m.Kind != Delivered && m.Last < s.from { // later sends have overtaken the sends of this mark
+	if m.First >= s.to || m.Last < s.from { // later sends have overtaken the sends of this mark
 		return
 	}
 	wait := span{m.First, m.At}.within(s.span)
 	s.demand.from = min(s.demand.from, wait.from)
 	if m.First < s.resumed {
 		s.demand.to = max(s.demand.to, wait.to)
-	}
-	if m.Kind == Delivered {
-		wait.from = max(wait.from, s.acked.last)
 	}
 	s.longestWait = max(s.longestWait, wait.length())
 	if m.Kind >= Failed {
@@ -127,38 +120,24 @@ func (s *silence) isSendOutage() bool {
 		s.isHandoff
 }
 
+// wasAwaited reports whether a send waited through most of a silence that was unusually long.
+func (s *silence) wasAwaited() bool {
+	return s.to != never && s.stalled == 0 && s.length() >= limitFactor*s.spacing && 2*s.longestWait >= s.length()
+}
+
 // sendOutage is the extent of an outage for producers.
 type sendOutage struct {
 	span
-	lastTried time.Duration // as in silence
+	lastTried                  time.Duration // as in silence
+	open, unrecovered, isFinal bool
 }
 
-// isDeliveryOutage applies rules 5 and 6. Rule 6 may move the start of the outage. sends are the producers' outages.
-func (s *silence) isDeliveryOutage(sends []sendOutage) bool {
-	e, open := s.extent()
-	e.from = s.from
-	// The producers' outage may have grown since the last call, so evaluate rule 6 again.
-	if slices.ContainsFunc(sends, func(o sendOutage) bool { return o.within(e).length() > 0 }) {
-		s.followsSends = false
-	}
-	for _, o := range sends {
-		if open && o.lastTried-s.from < limitFactor*s.spacing { // the load had ended, and sends only waited for their timeouts
-			continue
-		}
-		both := o.within(e)
-		if e.length()-s.stalled >= max(minDeliveryGap, limitFactor*s.spacing) && both.length() >= min(o.length()/2, s.limit) {
-			s.followsSends, s.demand.from = true, min(s.demand.from, both.from)
-		}
-	}
-	return s.followsSends || s.acked.isFull() && s.longestWait-max(s.stalled, s.lateness) >= s.limit
-}
-
-// service follows the sends or the deliveries of one broker. The first silence begins with the run.
+// service follows the sends to one broker. The first silence begins with the run.
 type service struct {
-	clients, broker string
-	silences        []silence // in order: silences for which evidence may still arrive, and then the current silence
-	served          int
-	gaps, waits     [historyTicks]time.Duration // rings, indexed by served
+	broker      string
+	silences    []silence // in order: silences for which evidence may still arrive, and then the current silence
+	served      int
+	gaps, waits [historyTicks]time.Duration // rings, indexed by served
 }
 
 func (v *service) current() *silence { return &v.silences[len(v.silences)-1] }
@@ -186,7 +165,7 @@ func (v *service) serve(m Mark, lastSend time.Duration) {
 	}
 	s.to, s.resumed, s.demand.to = m.At, m.First, lastSend
 	v.addWait(m)
-	if gap < minDeliveryGap && !s.hasFailure { // no rule can apply
+	if gap < limitFactor*Tick && !s.hasFailure { // no rule can apply
 		v.silences = v.silences[:len(v.silences)-1]
 	} else {
 		v.setLimit()
@@ -201,34 +180,29 @@ func (v *service) setLimit() {
 	if v.served == 0 {
 		return
 	}
-	median := func(ring [historyTicks]time.Duration) time.Duration {
-		n := min(v.served, historyTicks)
-		slices.Sort(ring[:n])
-		return ring[n/2]
-	}
 	s := v.current()
-	s.spacing = median(v.gaps)
-	s.limit = max(minLimit, limitFactor*s.spacing, limitFactor*median(v.waits))
+	s.spacing = median(v.gaps, v.served)
+	s.limit = max(minLimit, limitFactor*s.spacing, limitFactor*median(v.waits, v.served))
 }
 
-// markHandoff applies rule 4 to a time in which the broker lost its master.
+// median returns the median of a ring to which a number of values have been added.
+func median(ring [historyTicks]time.Duration, added int) time.Duration {
+	n := min(added, historyTicks)
+	slices.Sort(ring[:n])
+	return ring[n/2]
+}
+
+// markHandoff applies rule 4 to a time in which the broker was disrupted.
 func (v *service) markHandoff(during span) {
 	longest, length := new(silence), time.Duration(-1)
 	for i := range v.silences {
-		if s := &v.silences[i]; s.hasFailure && s.to > during.from && min(s.to, during.to)-s.from > length {
+		s := &v.silences[i]
+		isCandidate := s.to > during.from && (s.hasFailure || s.wasAwaited())
+		if isCandidate && min(s.to, during.to)-s.from > length {
 			longest, length = s, min(s.to, during.to)-s.from
 		}
 	}
 	longest.isHandoff = true
-}
-
-// addLateCall passes a mark of the kind Late to the silence in which its sends were called.
-func (v *service) addLateCall(m Mark) {
-	for i := len(v.silences) - 1; i >= 0 && v.silences[i].to >= m.At; i-- {
-		if s := &v.silences[i]; s.from < m.At {
-			s.lateness = max(s.lateness, m.At-m.First)
-		}
-	}
 }
 
 // addStall records a stall of a generator. Stalls that overlap, as on one machine, count once.

@@ -22,21 +22,16 @@ import (
 // A stripe holds the measurements of a few goroutines. A stripe is double-buffered, so that the goroutines never wait for
 // a merge.
 type stripe struct {
-	mu        sync.Mutex
-	current   Grid[[]*Tally] // by broker; nil until first used
-	spare     Grid[[]*Tally]
-	afterRun  Completions // never read
-	marks     outage.Log
-	delivered outage.Log // see tickSlots
-	start     time.Time  // of the run
-	brokers   *brokerTable
-	recent    [64]broker // a cache of brokers, indexed by the last byte of the name, in which names usually differ
-	_         [64]byte   // stripes do not share a cache line
+	mu       sync.Mutex
+	current  Grid[[]*Tally] // by broker; nil until first used
+	spare    Grid[[]*Tally]
+	afterRun Completions // never read
+	marks    outage.Log
+	start    time.Time // of the run
+	brokers  *brokerTable
+	recent   [64]broker // a cache of brokers, indexed by the last byte of the name, in which names usually differ
+	_        [64]byte   // stripes do not share a cache line
 }
-
-// Deliveries do not come in the order of time, and an outage.Log condenses only consecutive observations of a broker. Each
-// broker therefore gets tickSlots indices in the log, and successive ticks use these indices round-robin.
-const tickSlots = 256
 
 func newStripe(phases, streams int, brokers *brokerTable) *stripe {
 	return &stripe{current: NewGrid[[]*Tally](phases, streams), spare: NewGrid[[]*Tally](phases, streams), brokers: brokers}
@@ -123,8 +118,6 @@ type Lane struct {
 	stream int
 	// ByPriority makes RecordDelivery record each latency under its priority as well.
 	ByPriority bool
-	// Steady makes RecordDelivery count for the detection of outages.
-	Steady bool
 	// DueUnknown makes RecordDelivery count delayed messages without their lateness.
 	DueUnknown bool
 }
@@ -172,7 +165,6 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	t := l.stripe.tally(m.Phase, l.stream, broker)
 	t.Outcomes[r.Outcome] += n
 	at := now.Sub(l.stripe.start)
-	l.stripe.marks.AddCall(at-latency, at-service)
 	if !m.OneWay { // without responses, nothing shows when an outage is over
 		l.stripe.marks.AddResult(broker, r.Outcome, m.Request, at-service, at)
 	}
@@ -232,10 +224,6 @@ func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 	} else {
 		t.Record(m, d, 1)
 	}
-	if l.Steady {
-		at := time.Duration(r.At - l.stripe.start.UnixNano())
-		l.stripe.delivered.Add(broker*tickSlots+int(uint(at/outage.Tick)%tickSlots), outage.Delivered, at-d, at)
-	}
 	if l.ByPriority {
 		t.Record(PriorityLatency+Measure(min(r.Priority, workloads.MaxPriority)), d, 1)
 	}
@@ -256,19 +244,18 @@ func (r *Recorder) RecordExpected(group, phase int, delayed bool) {
 	}
 }
 
-// SetStart sets the time from which marks count. It must precede the first result or delivery.
+// SetStart sets the time from which marks count. It must precede the first result.
 func (r *Recorder) SetStart(at time.Time) {
 	for _, s := range r.stripes {
 		s.start = at
 	}
 }
 
-// TakeMarks returns the marks of the results and deliveries since the last call.
+// TakeMarks returns the marks of the results since the last call.
 func (r *Recorder) TakeMarks() (marks []outage.Mark) {
 	for _, s := range r.stripes {
 		s.mu.Lock()
 		marks = s.marks.Take(marks, s.brokers.nameOf)
-		marks = s.delivered.Take(marks, func(slot int) string { return s.brokers.nameOf(slot / tickSlots) })
 		s.mu.Unlock()
 	}
 	return outage.Merge(marks)

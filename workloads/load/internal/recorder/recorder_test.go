@@ -15,7 +15,6 @@ import (
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/ledger"
-	"rmqbench/workloads/load/internal/outage"
 )
 
 // collected is what a recorder has, all streams of each phase together.
@@ -265,19 +264,5 @@ func BenchmarkRecord(b *testing.B) {
 				f(i)
 			}
 		})
-	}
-}
-
-func TestUnorderedDeliveriesLeaveOneMarkPerTick(t *testing.T) {
-	t.Parallel()
-	r := New(1, 1, 0, 1)
-	r.SetStart(time.Unix(0, 0))
-	lane := r.Lane(0, 0)
-	lane.Steady = true
-	for i := range int64(1000) {
-		lane.RecordDelivery(0, 0, &ledger.FirstDelivery{Broker: "b", At: i % 10 * int64(outage.Tick)})
-	}
-	if marks := r.TakeMarks(); len(marks) != 10 || cap(marks) > 100 || marks[9].Broker != "b" { // they are merged in place
-		t.Errorf("%v were merged from up to %d marks", marks, cap(marks))
 	}
 }

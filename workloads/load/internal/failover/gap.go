@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// outageTracker finds the longest time in which clients made requests and no request was served.
+// gapTracker finds the longest time in which the probes made requests and no request was served.
 //
-// An interval between two successful responses is an outage only from the first request in the interval that had
+// An interval between two successful responses is a gap only from the first request in the interval that had
 // to wait or was rejected. A client may learn of a failure long after other clients are served again, as when a
 // send to a frozen broker times out, so several intervals are kept.
-type outageTracker struct {
+type gapTracker struct {
 	lastServed    time.Duration
 	waitingSince  time.Duration // earliest unserved request since lastServed, or never
 	waitingUntil  time.Duration // when the last unserved request ended; never if a request still waits
@@ -33,8 +33,8 @@ const (
 	never        = time.Duration(1<<63 - 1)
 )
 
-func newOutageTracker(from time.Duration) *outageTracker {
-	return &outageTracker{lastServed: from, waitingSince: never}
+func newGapTracker(from time.Duration) *gapTracker {
+	return &gapTracker{lastServed: from, waitingSince: never}
 }
 
 // length is how long a client waited.
@@ -43,7 +43,7 @@ func (s *interval) length() time.Duration { return s.to - s.begin() }
 func (s *interval) begin() time.Duration { return min(s.to, max(s.from, s.requested)) }
 
 // recordServed records a successful response to a request that was sent at called.
-func (s *outageTracker) recordServed(requested, called, now time.Duration) {
+func (s *gapTracker) recordServed(requested, called, now time.Duration) {
 	if now <= s.lastServed { // a later response was already recorded
 		return
 	}
@@ -53,22 +53,9 @@ func (s *outageTracker) recordServed(requested, called, now time.Duration) {
 	s.lastServed, s.waitingSince, s.waitingUntil, s.rejected = now, never, 0, false
 }
 
-// recordOvertaken records that a request was pending from requested until now, so the request waited in every
-// interval that ended meanwhile. After a stall of a proxy, the first response may not belong to the oldest
-// request.
-func (s *outageTracker) recordOvertaken(requested time.Duration) {
-	for _, list := range [][]interval{s.firstRejected, s.longest} {
-		for i := range list {
-			if one := &list[i]; requested < one.to {
-				one.requested = min(one.requested, requested)
-			}
-		}
-	}
-}
-
 // addInterval keeps an interval if it ended after the fault and is among the first intervals with a rejection or
 // among the longest intervals.
-func (s *outageTracker) addInterval(one interval) {
+func (s *gapTracker) addInterval(one interval) {
 	if one.to <= 0 {
 		return
 	}
@@ -91,7 +78,7 @@ func (s *outageTracker) addInterval(one interval) {
 	}
 }
 
-func (s *outageTracker) recordRejected(requested, now time.Duration) {
+func (s *gapTracker) recordRejected(requested, now time.Duration) {
 	for _, list := range [][]interval{s.firstRejected, s.longest} {
 		for i := range list {
 			if one := &list[i]; requested < one.to && now > one.from {
@@ -105,12 +92,12 @@ func (s *outageTracker) recordRejected(requested, now time.Duration) {
 	}
 }
 
-func (s *outageTracker) recordWaiting(requested time.Duration) {
+func (s *gapTracker) recordWaiting(requested time.Duration) {
 	s.waitingSince, s.waitingUntil = min(s.waitingSince, max(requested, s.lastServed)), never
 }
 
 // currentWait returns how long a client has been waiting at now. It is 0 if there was no request for a while.
-func (s *outageTracker) currentWait(now time.Duration) time.Duration {
+func (s *gapTracker) currentWait(now time.Duration) time.Duration {
 	if s.waitingSince == never || now-s.waitingUntil > maxRequestGap {
 		return 0
 	}
@@ -120,10 +107,10 @@ func (s *outageTracker) currentWait(now time.Duration) time.Duration {
 // maxRequestGap is the longest time between two requests under load: a send that hangs ends after some seconds.
 const maxRequestGap = 5 * time.Second
 
-// mainOutage returns the longest interval that ended after the fault or is still open. An interval that began
+// mainGap returns the longest interval that ended after the fault or is still open. An interval that began
 // before publishedAt, with a rejection or a long wait, takes precedence over later intervals, because the
 // immediate effect of a fault matters most.
-func (s *outageTracker) mainOutage(now, publishedAt time.Duration) (one interval, open bool) {
+func (s *gapTracker) mainGap(now, publishedAt time.Duration) (one interval, open bool) {
 	all := slices.Concat(s.firstRejected, s.longest)
 	last := interval{
 		from: s.lastServed, to: min(now, s.waitingUntil), requested: s.waitingSince, called: now, rejected: s.rejected,
@@ -141,20 +128,11 @@ func (s *outageTracker) mainOutage(now, publishedAt time.Duration) (one interval
 			first = candidate
 		}
 	}
-	if first.rejected || first.length() >= minOutage {
+	if first.rejected || first.length() >= minGap {
 		one = first
 	}
 	return one, one == last
 }
 
-// minOutage is the shortest wait that counts as long.
-const minOutage = 100 * time.Millisecond
-
-func (s *outageTracker) longestBetween(from, to time.Duration) (one interval) {
-	for _, candidate := range slices.Concat(s.firstRejected, s.longest) {
-		if candidate.begin() >= from && candidate.begin() < to && candidate.length() > one.length() {
-			one = candidate
-		}
-	}
-	return one
-}
+// minGap is the shortest wait that counts as long.
+const minGap = 100 * time.Millisecond

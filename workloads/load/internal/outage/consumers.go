@@ -1,0 +1,353 @@
+package outage
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"rmqbench/results"
+)
+
+const (
+	// maxHeldSpans bounds the memory of a subscriber that is held very often.
+	maxHeldSpans = 1 << 14
+	// minReadyShare is the reciprocal of the share of an outage in which its subscriber must have been ready. Otherwise
+	// the moments between the deliveries to a saturated member would add up to an outage.
+	minReadyShare = 10
+)
+
+// Subscriber is a consumer group, or one member of a broadcast group.
+type Subscriber struct {
+	Group string
+	// ReadsHeldBack says that brokers hold some of its messages back, and release them by a timer of limited precision.
+	ReadsHeldBack bool
+}
+
+// subscriber follows what all brokers deliver to a Subscriber.
+type subscriber struct {
+	Subscriber
+	held         []span        // the times in which it was not ready for deliveries: in order, and disjoint
+	settlesUntil time.Duration // see firstLimit
+	lastUnnamed  time.Duration // the latest delivery that named no broker, and therefore counts for all brokers
+	feeds        []*feed
+}
+
+// feed follows the deliveries of one broker to one subscriber. The feed of results.Unattributed has those of all brokers.
+type feed struct {
+	broker   string
+	silences []*feedSilence // in order: silences for which evidence may still arrive, and then the current silence
+	served   int
+	gaps     [historyTicks]time.Duration // a ring, indexed by served
+}
+
+// feedSilence is a silence of a feed.
+type feedSilence struct {
+	span                         // to is never while the silence lasts
+	demand         span          // from the first to the last moment at which a message is known to have waited
+	sendOutages    []sendOutage  // the outages for producers that overlap the silence, and that the detector has dropped
+	spacing, limit time.Duration // as in silence
+	reported       progress
+}
+
+// deliveryOutage is an outage of one subscriber or, after joinOutages, of all subscribers that waited at the same time.
+type deliveryOutage struct {
+	span
+	broker, group     string
+	resolution        time.Duration
+	open, unrecovered bool
+	silences          []*feedSilence
+}
+
+func (s *subscriber) newSilence(from time.Duration) *feedSilence {
+	p := &feedSilence{span: span{from, never}, demand: span{from: never}, spacing: Tick, limit: minLimit}
+	if s.ReadsHeldBack || from <= s.settlesUntil {
+		p.limit = firstLimit
+	}
+	return p
+}
+
+func (f *feed) current() *feedSilence { return f.silences[len(f.silences)-1] }
+
+func (s *subscriber) feedOf(broker string) *feed {
+	if i := slices.IndexFunc(s.feeds, func(f *feed) bool { return f.broker == broker }); i >= 0 {
+		return s.feeds[i]
+	}
+
+	first := s.newSilence(s.lastUnnamed)
+	if broker != results.Unattributed {
+		s.feedOf(results.Unattributed)
+	}
+
+	s.feeds = append(s.feeds, &feed{broker: broker, silences: []*feedSilence{first}})
+	return s.feeds[len(s.feeds)-1]
+}
+
+// apply replays a mark of the subscriber.
+func (s *subscriber) apply(m Mark) {
+	switch m.Kind {
+	case Delivered:
+		s.feedOf(m.Broker)
+		if m.Broker == results.Unattributed {
+			s.lastUnnamed = m.At
+		}
+		for _, f := range s.feeds {
+			if f.broker == m.Broker || f.broker == results.Unattributed || m.Broker == results.Unattributed {
+				s.serve(f, m.At)
+			}
+		}
+	case Awaited:
+		s.feedOf(m.Broker).addDemand(span{m.First, m.At})
+	case Held:
+		s.hold(span{m.First, m.At})
+	case Rebalanced:
+		s.settlesUntil = m.At + firstLimit
+		for _, f := range s.feeds {
+			f.current().limit = firstLimit
+		}
+	}
+}
+
+// serve ends the current silence of a feed, and begins the next silence.
+func (s *subscriber) serve(f *feed, at time.Duration) {
+	p := f.current()
+	if at <= p.from {
+		return
+	}
+
+	p.to = at
+	gap, next := p.length(), p
+	if gap < limitFactor*Tick { // no rule can apply
+		f.silences = f.silences[:len(f.silences)-1]
+	} else {
+		f.setSpacing()
+		next = new(feedSilence)
+	}
+
+	f.gaps[f.served%historyTicks] = gap
+	f.served++
+	*next = *s.newSilence(at)
+	f.silences = append(f.silences, next)
+}
+
+func (f *feed) setSpacing() {
+	if f.served > 0 {
+		f.current().spacing = median(f.gaps, f.served)
+	}
+}
+
+func (f *feed) addDemand(waited span) {
+	for i := len(f.silences) - 1; i >= 0 && f.silences[i].to > waited.from; i-- {
+		p := f.silences[i]
+		if part := waited.within(p.span); part.length() > 0 {
+			p.demand = p.demand.join(part)
+		}
+	}
+}
+
+// hold records a time in which the subscriber was not ready.
+func (s *subscriber) hold(during span) {
+	if during.length() == 0 {
+		return
+	}
+
+	for n := len(s.held); n > 0 && s.held[n-1].to >= during.from; n-- {
+		during, s.held = during.join(s.held[n-1]), s.held[:n-1]
+	}
+	s.held = append(s.held, during)
+
+	if len(s.held) > maxHeldSpans { // joining spans can only shorten an outage
+		s.held[1].from, s.held = s.held[0].from, s.held[1:]
+	}
+}
+
+// heldIn returns the spans of s.held that overlap or touch a span.
+func (s *subscriber) heldIn(during span) []span {
+	first, _ := slices.BinarySearchFunc(s.held, during.from, func(h span, at time.Duration) int { return cmp.Compare(h.to, at) })
+	end := first
+	for end < len(s.held) && s.held[end].from <= during.to {
+		end++
+	}
+	return s.held[first:end]
+}
+
+// readyTime returns for how much of a span the subscriber was ready for deliveries.
+func (s *subscriber) readyTime(during span) time.Duration {
+	ready := during.length()
+	for _, h := range s.heldIn(during) {
+		ready -= h.within(during).length()
+	}
+	return ready
+}
+
+// trim removes the time in which the subscriber was not ready from both ends of a span. A delivery soon after a long
+// pause does not show when the broker was back, so that pause is removed as well.
+func (s *subscriber) trim(during span, endsWithDelivery bool) span {
+	held := s.heldIn(during)
+	if len(held) == 0 {
+		return during
+	}
+
+	first, last := held[0], held[len(held)-1]
+	if first.from <= during.from {
+		during.from = first.to
+	}
+
+	resumedSoon := endsWithDelivery && during.to-last.to < min(last.length(), firstLimit) && last != first
+	if last.to >= during.to || resumedSoon {
+		during.to = last.from
+	}
+	return during
+}
+
+// outageIn applies rules 5 and 6 to a silence. sends are the broker's outages for producers that are not final, and
+// observed is the time up to which waiting messages are known.
+func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.Duration) (o deliveryOutage, ok bool) {
+	patience := max(p.limit, limitFactor*p.spacing)
+	refused, ofSends := s.refusedIn(p, sends)
+	waited := span{from: never}
+	if p.demand.length() > 0 {
+		waited = s.trim(p.demand, false)
+	}
+
+	ready := s.readyTime(waited)
+	hasWaited := ready >= p.limit && ready*minReadyShare >= waited.length()
+	switch {
+	case refused.length() > 0 && waited.length() > 0 && waited.from-refused.to <= patience:
+		o.span = refused.join(p.demand)
+	case hasWaited && waited.length() > refused.length():
+		o.span, ofSends = p.demand, sendOutage{}
+	case refused.length() > 0:
+		o.span = refused
+	default:
+		return o, false
+	}
+
+	stillWaited := o.to == p.demand.to && (hasWaited || o.to > refused.to)
+	endsWithDelivery := p.to-o.to <= patience && (stillWaited || !ofSends.open)
+	if endsWithDelivery {
+		o.to = p.to
+	}
+
+	o.span = s.trim(o.span, endsWithDelivery)
+	o.open = !endsWithDelivery && (stillWaited || ofSends.open)
+	o.unrecovered = p.to == never && (ofSends.unrecovered || (stillWaited && observed-o.to < minLimit))
+	o.resolution = max(p.spacing, s.readyTime(span{p.from, o.from}))
+	if endsWithDelivery {
+		o.resolution = max(o.resolution, p.to-o.to)
+	}
+
+	o.group, o.silences = s.Group, []*feedSilence{p}
+	return o, o.length() > 0
+}
+
+// refusedIn returns the part of a silence to which rule 6 applies, and the last of the producers' outages in that part.
+func (s *subscriber) refusedIn(p *feedSilence, sends []sendOutage) (refused span, last sendOutage) {
+	refused.from = never
+	for _, list := range [][]sendOutage{p.sendOutages, sends} {
+		for _, o := range list {
+			both := o.within(p.span)
+			if both.length() == 0 {
+				continue
+			}
+
+			wasReceiving := s.readyTime(span{max(p.from, refused.to), both.from}) <= max(p.limit, limitFactor*p.spacing)
+			wasReady := s.readyTime(both) >= min(o.length()/2, minLimit)
+			isUnusual := min(p.to, o.to+p.spacing)-p.from >= limitFactor*p.spacing || both.length() >= max(minLimit, p.spacing)
+			loadHadEnded := o.open && o.lastTried-p.from < limitFactor*p.spacing // sends only waited for their timeouts
+			if wasReceiving && wasReady && isUnusual && !loadHadEnded {
+				refused, last = refused.join(both), o
+			}
+		}
+	}
+	return refused, last
+}
+
+// joinOutages joins the overlapping outages of each broker, so that one event has one duration.
+func joinOutages(all []deliveryOutage) (joined []deliveryOutage) {
+	slices.SortStableFunc(all, func(a, b deliveryOutage) int {
+		return cmp.Or(cmp.Compare(a.broker, b.broker), cmp.Compare(a.from, b.from))
+	})
+
+	for _, o := range all {
+		if n := len(joined); n == 0 || joined[n-1].broker != o.broker || joined[n-1].to <= o.from {
+			joined = append(joined, o)
+			continue
+		}
+
+		sum := &joined[len(joined)-1]
+		sum.span, sum.resolution = sum.join(o.span), min(sum.resolution, o.resolution)
+		sum.open, sum.unrecovered = sum.open || o.open, sum.unrecovered || o.unrecovered
+		sum.silences = append(sum.silences, o.silences...)
+		if sum.group != o.group {
+			sum.group = ""
+		}
+	}
+	return joined
+}
+
+// advanceConsumers is the consumers' part of Advance. sends has the producers' outages by broker.
+func (d *Detector) advanceConsumers(until time.Duration, sends map[string][]sendOutage) (events []results.LiveEvent) {
+	var all []deliveryOutage
+	for _, s := range d.subscribers {
+		for _, f := range s.feeds {
+			f.setSpacing()
+			for _, p := range f.silences {
+				if o, ok := s.outageIn(p, sends[f.broker], d.Observed); ok {
+					o.broker = f.broker
+					all = append(all, o)
+				}
+			}
+		}
+	}
+
+	needed := map[*feedSilence]bool{}
+	for _, joined := range joinOutages(all) {
+		o := results.Outage{
+			Clients: results.Consumers, Broker: joined.broker, Group: joined.group,
+			AtMillis: joined.from.Milliseconds(), Millis: joined.length().Milliseconds(),
+			ResolutionMillis: joined.resolution.Milliseconds(), Open: joined.open, Unrecovered: joined.unrecovered,
+		}
+
+		var reported progress
+		var lastEnd time.Duration
+		for _, p := range joined.silences {
+			reported, lastEnd = max(reported, p.reported), max(lastEnd, p.to)
+		}
+
+		events = d.report(events, o, &reported, lastEnd != never || (until == never && !o.Open))
+		for _, p := range joined.silences {
+			p.reported, needed[p] = reported, !isFinal(lastEnd, until)
+		}
+		if isFinal(lastEnd, until) {
+			d.keep(o)
+		}
+	}
+
+	if until != never {
+		for _, s := range d.subscribers {
+			s.forget(until, needed, sends)
+		}
+	}
+	return events
+}
+
+// forget drops the silences that are final and not needed, and keeps the producers' outages that the detector is about to drop.
+func (s *subscriber) forget(until time.Duration, needed map[*feedSilence]bool, sends map[string][]sendOutage) {
+	oldest := until
+	for _, f := range s.feeds {
+		f.silences = slices.DeleteFunc(f.silences, func(p *feedSilence) bool { return isFinal(p.to, until) && !needed[p] })
+		oldest = min(oldest, f.silences[0].from)
+
+		for _, o := range sends[f.broker] {
+			for i := 0; o.isFinal && i < len(f.silences); i++ {
+				if p := f.silences[i]; o.within(p.span).length() > 0 && len(p.sendOutages) < results.MaxOutages {
+					p.sendOutages = append(p.sendOutages, o)
+				}
+			}
+		}
+	}
+
+	for len(s.held) > 0 && s.held[0].to < oldest {
+		s.held = s.held[1:]
+	}
+}
