@@ -77,3 +77,13 @@ func TestManyFaults(t *testing.T) {
 		t.Error("the page does not fold all but two of the plots")
 	}
 }
+
+// The worst outage comes first, even after a routine restart.
+func TestWorstOutageLeads(t *testing.T) {
+	t.Parallel()
+	rec := reporttest.Failover().Open(t, "restart")
+	rec.Run.Faults[0].Action = "restart"
+	if lead := Conclusions(rec, locale.English)[0].Headlines[0]; lead.Label != "Outage for consumers" || lead.Value != "15.2 s" {
+		t.Errorf("the summary begins with %+v", lead)
+	}
+}

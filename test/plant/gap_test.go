@@ -16,7 +16,7 @@ import (
 	"rmqbench/workloads/load"
 )
 
-// outage is a fault that shuts each queue of the target for a time of its own, and
+// outage is a fault that shuts all queues of the target for a time, and
 // loses the last messages of one of them.
 type outage struct {
 	t    *target
@@ -24,14 +24,11 @@ type outage struct {
 }
 
 const (
-	gapStep = 200 * time.Millisecond // by which each queue is shut longer than the one before
-	gapRate = 400.                   // messages a second, over all queues
+	planted = 1200 * time.Millisecond // for which the queues are shut
+	gapRate = 400.                    // messages a second, over all queues
 
 	goneMessages = 3
 )
-
-// planted is how long a queue is shut.
-func planted(queue int32) time.Duration { return time.Duration(queue+1) * gapStep }
 
 func (o outage) Roles(context.Context) (*profiles.Roles, error) {
 	return &profiles.Roles{Groups: []profiles.Group{{Name: brokerName, Master: o.t.addr}}}, nil
@@ -47,16 +44,16 @@ func (o outage) Fault(context.Context, faults.Fault) (load.Effect, error) {
 		}
 	}
 	at := time.Now()
-	o.t.isClosed = func(topic string, queue int32) bool { return topic == topicName && time.Since(at) < planted(queue) }
+	o.t.isClosed = func(topic string, _ int32) bool { return topic == topicName && time.Since(at) < planted }
 	return load.Effect{At: at, Over: func(context.Context) error {
-		time.Sleep(time.Until(at.Add(planted(topicQueues - 1))))
+		time.Sleep(time.Until(at.Add(planted)))
 		return nil
 	}}, nil
 }
 
-// TestGapOfEachQueue: every queue is shut for a time of its own; the fault's
+// TestOutageOfAFault: the queues are shut for a time; the fault's
 // record has just that, for senders and for consumers, and names what was lost.
-func TestGapOfEachQueue(t *testing.T) {
+func TestOutageOfAFault(t *testing.T) {
 	t.Parallel()
 	eachDriver(t, func(t *testing.T, name string) {
 		expectExact(t, timedAttempts, func() ([]string, time.Duration) {
@@ -73,7 +70,7 @@ func TestGapOfEachQueue(t *testing.T) {
 // and the longest stall of the machine.
 func runOutage(t *testing.T, name string) (f results.Fault, diffs []string, wait time.Duration) {
 	s := &scenario{name: "outage", rate: gapRate, length: 3 * time.Second, change: func(p *workloads.Plan) {
-		p.Phases[0].Events = []workloads.Event{{At: time.Second, Fault: &faults.Fault{Action: faults.Freeze, Target: "any master", For: planted(topicQueues - 1)}}}
+		p.Phases[0].Events = []workloads.Event{{At: time.Second, Fault: &faults.Fault{Action: faults.Freeze, Target: "any master", For: planted}}}
 		p.Phases[1].Duration = 10 * time.Second
 	}}
 	rig, err := startRig(fault{}, name)
@@ -109,25 +106,14 @@ func runOutage(t *testing.T, name string) (f results.Fault, diffs []string, wait
 	return f, diffs, wait
 }
 
-// diffGaps compares the gaps of the queues with what was planted. Each may be off by the interval between two
-// messages of a queue at either end, and by the machine's stalls.
+// diffGaps compares the outages of a fault with what was planted. Each may be off by a tick of the detector at either end,
+// and by the machine's stalls.
 func diffGaps(f results.Fault, waits time.Duration) (diffs []string) {
-	between := time.Duration(topicQueues / gapRate * float64(time.Second))
-	seen := map[string]int{}
-	for _, q := range f.Queues {
-		var n int32
-		if _, err := fmt.Sscanf(q.Queue, brokerName+"/%d", &n); err != nil {
-			diffs = append(diffs, "queue "+q.Queue)
-			continue
+	for _, gap := range []string{results.GapClient, results.GapConsume} {
+		got := time.Duration(f.Gap[gap]) * time.Millisecond
+		if (got-planted).Abs() > 30*time.Millisecond+waits || len(f.Open) > 0 {
+			diffs = append(diffs, fmt.Sprintf("%s: %s, planted %s, machine %s, open %v", gap, got, planted, waits, f.Open))
 		}
-		seen[q.Group]++
-		got := time.Duration(q.ToMicros-q.FromMicros) * time.Microsecond
-		if low, high := planted(n)-2*between-waits, planted(n)+2*between+waits+10*time.Millisecond; got < low || got > high || q.Open {
-			diffs = append(diffs, fmt.Sprintf("%q at %s: %s, planted %s, machine %s", q.Group, q.Queue, got, planted(n), waits))
-		}
-	}
-	if seen[""] != topicQueues || seen[groupName] != topicQueues {
-		diffs = append(diffs, fmt.Sprintf("gaps by group: %v", seen))
 	}
 	return diffs
 }

@@ -82,3 +82,25 @@ thresholds: [outage.max <= 2s, outage.consumers.count == 1]
 		})
 	}
 }
+
+// Handlers that are slow, groups that pause and groups without members are no outage of the broker.
+func TestConsumersOwnDelaysAreNoOutage(t *testing.T) {
+	t.Parallel()
+	cfg := configOf(newTarget(), parsePlan(t, `
+consumers:
+  slow: {threads: 1, processing: 1500ms}
+  paused: {}
+  absent: {}
+phases:
+  load:
+    duration: 6s
+    arrivals: 20/s
+    events: [{at: 1s, pause: {group: paused, for: 4s}}, {at: 1500ms, members: {absent: 0}}]
+  drain: {duration: 4s}
+`))
+
+	r := new(testFleet).run(t, cfg, nil)
+	if totals, measured := r.OutageTotals[results.Consumers]; len(r.Outages) > 0 || !measured || totals.Count != 0 {
+		t.Errorf("outages %+v, totals %+v", r.Outages, r.OutageTotals)
+	}
+}

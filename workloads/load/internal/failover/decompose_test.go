@@ -9,7 +9,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"rmqbench/profiles"
 	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
@@ -72,7 +71,7 @@ func (p *scenario) unread(at time.Duration) time.Duration {
 func (p *scenario) observe() *observations {
 	at := time.Unix(1000, 0)
 	s := newObservations(at, 100*ms)
-	s.targetAddr, s.master, s.readers = oldMaster, oldMaster, map[string][]int{"orders": {0}}
+	s.targetAddr, s.master = oldMaster, oldMaster
 	type response struct {
 		at   time.Duration
 		told func()
@@ -80,7 +79,7 @@ func (p *scenario) observe() *observations {
 	var responses []response // in the order in which they come
 	stored := int64(0)
 	tell := func(at time.Duration, told func()) { responses = append(responses, response{at, told}) }
-	for requested, n := -100*ms, 0; requested < p.end; requested, n = requested+step, n+1 {
+	for requested := -100 * ms; requested < p.end; requested += step {
 		now := requested + trip
 		tell(now, func() { s.recordRoute(requested, now, p.routed(now)) })
 		tell(now, func() {
@@ -103,7 +102,6 @@ func (p *scenario) observe() *observations {
 				tell(now+p.hang, func() { s.recordProbe(requested, now+p.hang, addr, routed, errDead) })
 			}
 		}
-		p.client(s, at, requested, n, tell)
 	}
 	slices.SortStableFunc(responses, func(a, b response) int { return int(a.at - b.at) })
 	for _, a := range responses {
@@ -114,86 +112,47 @@ func (p *scenario) observe() *observations {
 	return s
 }
 
-// client has a client in use send one message, to the next of two queues; a consumer
-// gets it 2 ms later.
-func (p *scenario) client(s *observations, at time.Time, requested time.Duration, n int, tell func(time.Duration, func())) {
-	addr, now := oldMaster, requested+trip
-	if requested >= p.learned {
-		addr = newMaster
+// decompose returns the scenario's fault, with the outages that the workload's clients have in it.
+func (p *scenario) decompose(action string) results.Fault {
+	run := &results.Run{Faults: []results.Fault{{Action: action, Gap: map[string]int64{}}}}
+	p.observe().addProbeResults(&run.Faults[0], 0, p.end)
+	run.OutageTotals = map[string]results.OutageTotals{results.Producers: {}, results.Consumers: {}}
+	if resumed := min(p.learned, p.back, p.end); resumed > p.dead {
+		o := results.Outage{
+			Clients: results.Producers, AtMillis: p.dead.Milliseconds(), Millis: (resumed + step - p.dead).Milliseconds(),
+			ResumedMillis: resumed.Milliseconds(), Open: resumed == p.end,
+		}
+		run.Outages = append(run.Outages, o)
+		o.Clients = results.Consumers
+		run.Outages = append(run.Outages, o)
 	}
-	m := &driver.Message{Topic: "orders", Intended: at.Add(requested), Called: at.Add(requested)}
-	r := &driver.Result{Broker: "broker-a", Queue: int32(n % 2), Offset: int64(n)}
-	if !p.serves(addr, now) {
-		r.Outcome = driver.Broken
-		tell(now+p.hang, func() { s.recordResult(m, r, at.Add(now+p.hang)) })
-		return
-	}
-	tell(now, func() { s.recordResult(m, r, at.Add(now)) })
-	tell(now+2*ms, func() {
-		s.recordDelivery(0, at.Add(requested).UnixNano(), &driver.Received{Broker: r.Broker, Queue: r.Queue, Offset: r.Offset}, at.Add(now+2*ms))
-	})
+
+	Attribute(run)
+	return run.Faults[0]
 }
 
-// Without probes and offsets, the clients' gaps are measured and nothing else is claimed.
-func TestUnprobed(t *testing.T) {
+func TestOutageBelongsToTheFaultThatBeganIt(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct {
-		sendsFrom, deliveriesFrom time.Duration
-		gap                       map[string]int64
-		steps, open               []string
-	}{
-		"both recover": {time.Second, 2 * time.Second, map[string]int64{"total": 1001, "client": 1001, "consume": 2000},
-			[]string{"silent", "acknowledged", "consumed"}, nil},
-		"only producers recover": {time.Second, never, map[string]int64{"total": 1001, "client": 1001, "consume": 4000},
-			[]string{"silent", "acknowledged"}, []string{"consume"}},
-		"nobody recovers": {never, never, map[string]int64{"total": 2991, "client": 2991, "consume": 2991},
-			[]string{"silent"}, []string{"client", "consume"}},
-	} {
-		at := time.Unix(1000, 0)
-		s := newObservations(at, 100*ms)
-		s.unprobed, s.readers = true, map[string][]int{"orders": {0}}
-		for due := -100 * ms; due < 3*time.Second; due += step {
-			m, r := &driver.Message{Topic: "orders", Intended: at.Add(due), Called: at.Add(due)}, &driver.Result{Broker: "broker-a", Offset: -1}
-			if due >= 0 && due < c.sendsFrom {
-				r.Outcome = driver.Broken
-			}
-			if due < 0 || due >= c.deliveriesFrom { // before its acknowledgement
-				s.recordDelivery(0, m.Intended.UnixNano(), &driver.Received{Broker: "broker-a", Offset: -1}, m.Intended)
-			}
-			s.recordResult(m, r, at.Add(due+trip))
-		}
-		f := results.Fault{Gap: map[string]int64{}}
-		s.decompose(&f, 0, 4*time.Second, func(int) string { return "group" })
-		var steps []string
-		for _, step := range f.Steps {
-			steps = append(steps, step.Name)
-		}
-		if diff := cmp.Diff(c.gap, f.Gap) + cmp.Diff(c.steps, steps) + cmp.Diff(c.open, f.Open); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
+	kill := func(broker string, at int64) results.Fault {
+		return results.Fault{Action: "kill", Broker: broker, Role: "master", AtMillis: at, ForMillis: 1000, Gap: map[string]int64{}}
 	}
-}
+	run := &results.Run{
+		Faults: []results.Fault{kill("a", 1000), kill("b", 2000), kill("a", 4000)},
+		Outages: []results.Outage{
+			{Clients: results.Producers, Broker: "a", AtMillis: 990, Millis: 9000, Open: true},
+			{Clients: results.Producers, Broker: "b", AtMillis: 2000, Millis: 70},
+			{Clients: results.Consumers, Broker: "a", AtMillis: 2500, Millis: 3000},
+			{Clients: results.Consumers, Broker: "b", AtMillis: 20_000, Millis: 5000},
+		},
+		OutageTotals: map[string]results.OutageTotals{results.Producers: {}, results.Consumers: {}},
+	}
 
-// A node may take so long to come back that the next fault is injected meanwhile.
-func TestOutageOfTheNextFault(t *testing.T) {
-	t.Parallel()
-	at := time.Unix(1000, 0)
-	monitor := NewMonitor(Config{Now: func() time.Time { return at }, Nodes: func() []profiles.Node { return nil },
-		Fetch: func(bool) ([][]byte, error) { return nil, nil }})
-	first := monitor.Watch(t.Context(), Target{}, at)
-	defer first.Stop()
-	defer monitor.Watch(t.Context(), Target{}, at.Add(2*time.Second)).Stop()
-	for due := time.Duration(0); due < 6*time.Second; due += step {
-		r := &driver.Result{Broker: "broker-a", Offset: -1}
-		if due >= 100*ms && due < 600*ms || due > 2*time.Second && due < 5*time.Second {
-			r.Outcome = driver.Broken
+	Attribute(run)
+	want := []map[string]int64{{"client": 9000, "consume": 3000}, {"client": 70, "consume": 0}, {"client": 0, "consume": 0}}
+	for i, f := range run.Faults {
+		if diff := cmp.Diff(want[i], f.Gap); diff != "" || (f.Open != nil) != (i == 0) || (f.Notes != nil) != (i == 2) {
+			t.Errorf("fault %d: open %v, notes %q, gap (-want +got):\n%s", i, f.Open, f.Notes, diff)
 		}
-		first.obs.recordResult(&driver.Message{Intended: at.Add(due), Called: at.Add(due)}, r, at.Add(due))
-	}
-	f := results.Fault{Gap: map[string]int64{}}
-	first.obs.decompose(&f, 0, 6*time.Second, nil)
-	if diff := cmp.Diff(map[string]int64{results.GapClient: 500, results.GapTotal: 500}, f.Gap); diff != "" {
-		t.Errorf("(-want +got):\n%s", diff)
 	}
 }
 
@@ -209,43 +168,42 @@ func TestDecompose(t *testing.T) {
 		"killed": {
 			scenario{dead: 0, back: never, detected: 200 * ms, elected: 250 * ms, switched: 300 * ms, published: 400 * ms, learned: 2000 * ms, hidden: 1500 * ms, end: 5 * time.Second},
 			map[string]int64{
-				"detect": 201, "elect": 50, "switch": 50, "publish": 100, "connect": 0, "learn": 1599, "acknowledge": 11,
-				"server": 401, "read": 1500, "client": 2011, "total": 2001, "consume": 2013,
+				"detect": 201, "elect": 50, "switch": 50, "publish": 100, "connect": 0, "learn": 1599, "acknowledge": 10,
+				"server": 401, "read": 1500, "client": 2010, "consume": 2010,
 			},
 			map[string]int64{
-				"silent": 0, "detected": 201, "elected": 251, "switched": 301, "published": 401, "served": 401, "learned": 2000, "acknowledged": 2011, "consumed": 2013,
+				"silent": 0, "detected": 201, "elected": 251, "switched": 301, "published": 401, "served": 401, "learned": 2000, "acknowledged": 2010, "consumed": 2010,
 			},
 		},
 		"frozen, and sends hang": {
 			scenario{dead: 0, back: never, detected: 9000 * ms, elected: 9000 * ms, switched: 9500 * ms, published: 9600 * ms, learned: 10000 * ms, hang: 3 * time.Second, end: 20 * time.Second},
 			map[string]int64{
-				"detect": 9001, "elect": 0, "switch": 500, "publish": 100, "connect": 0, "learn": 399, "acknowledge": 11,
-				"server": 9601, "read": 9603, "client": 10011, "total": 10001, "consume": 10013,
+				"detect": 9001, "elect": 0, "switch": 500, "publish": 100, "connect": 0, "learn": 399, "acknowledge": 10,
+				"server": 9601, "read": 9603, "client": 10010, "consume": 10010,
 			},
 			map[string]int64{
-				"silent": 0, "detected": 9001, "elected": 9001, "switched": 9501, "published": 9601, "served": 9601, "learned": 10000, "acknowledged": 10011, "consumed": 10013,
+				"silent": 0, "detected": 9001, "elected": 9001, "switched": 9501, "published": 9601, "served": 9601, "learned": 10000, "acknowledged": 10010, "consumed": 10010,
 			},
 		},
 		"an orderly stop hands over first": {
 			scenario{dead: 500 * ms, back: never, detected: 600 * ms, elected: 100 * ms, switched: 200 * ms, published: 300 * ms, learned: 500 * ms, end: 5 * time.Second},
-			map[string]int64{"server": 1, "read": 2, "client": 1, "total": 1, "consume": 3, "connect": 0, "learn": 0, "acknowledge": 1},
+			map[string]int64{"server": 1, "read": 2, "client": 0, "consume": 0},
 			map[string]int64{"elected": 101, "switched": 201, "published": 301, "detected": 601},
 		},
 		"killed, and once more": {
 			scenario{dead: 0, back: never, detected: 20 * ms, elected: 20 * ms, switched: 20 * ms, published: 20 * ms, learned: 20 * ms, away: 3000 * ms, end: 8 * time.Second},
-			map[string]int64{"detect": 21, "elect": 0, "switch": 0, "publish": 0, "connect": 0, "learn": 0, "acknowledge": 10, "server": 21, "read": 23, "client": 31, "total": 21, "consume": 33, "again": 1011},
-			map[string]int64{"silent": 0, "served": 21, "acknowledged": 31, "again": 3000},
+			map[string]int64{"detect": 21, "elect": 0, "switch": 0, "publish": 0, "connect": 0, "learn": 0, "acknowledge": 9, "server": 21, "read": 23, "client": 30, "consume": 30},
+			map[string]int64{"silent": 0, "served": 21, "acknowledged": 30},
 		},
 		"nobody takes over": {
 			scenario{dead: 0, back: 1000 * ms, detected: never, elected: never, switched: never, published: never, learned: never, end: 5 * time.Second},
-			map[string]int64{"server": 1001, "read": 1003, "client": 1011, "total": 1001, "consume": 1013, "connect": 1001, "learn": 0, "acknowledge": 10},
-			map[string]int64{"silent": 0, "served": 1001, "learned": 1000, "acknowledged": 1011, "consumed": 1013},
+			map[string]int64{"server": 1001, "read": 1003, "client": 1010, "consume": 1010, "connect": 1001, "learn": 0, "acknowledge": 9},
+			map[string]int64{"silent": 0, "served": 1001, "learned": 1000, "acknowledged": 1010, "consumed": 1010},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := results.Fault{Gap: map[string]int64{}}
-			c.observe().decompose(&f, 0, c.end, func(int) string { return "billing" })
+			f := c.decompose("kill")
 			if diff := cmp.Diff(c.gap, f.Gap); diff != "" || f.Open != nil {
 				t.Errorf("%v did not end; gap (-want +got):\n%s", f.Open, diff)
 			}
@@ -272,34 +230,6 @@ func TestDecompose(t *testing.T) {
 	}
 }
 
-// TestOnlyActiveReadersWait: only the groups of a message's topic wait for it, and only
-// if they have members.
-func TestOnlyActiveReadersWait(t *testing.T) {
-	t.Parallel()
-	away := 2
-	at := time.Unix(1000, 0)
-	s := newObservations(at, time.Second)
-	s.readers, s.isEmpty = map[string][]int{"orders": {0, 2}, "payments": {1}}, func(g int) bool { return g == away }
-	m := &driver.Message{Topic: "orders", Intended: at, Called: at}
-	s.recordResult(m, &driver.Result{Broker: "b", Queue: 12, Offset: 7}, at.Add(ms))
-	if got := s.longestWait(time.Second); got < 900*ms {
-		t.Errorf("group 0 waits for %s", got)
-	}
-	s.recordDelivery(0, at.UnixNano(), &driver.Received{Broker: "b", Queue: 12, Offset: 7}, at.Add(2*ms))
-	if got := s.longestWait(time.Second); got > 0 {
-		t.Errorf("somebody waits for %s", got)
-	}
-	away = 0
-	s.recordResult(m, &driver.Result{Broker: "b", Queue: 12, Offset: 8}, at.Add(ms))
-	if got := s.longestWait(time.Second); got < 900*ms {
-		t.Errorf("group 2 waits for %s", got)
-	}
-	away = 2
-	if got := s.longestWait(time.Second); got > 0 {
-		t.Errorf("a group that left waits for %s", got)
-	}
-}
-
 // TestThresholdsOfFaults: all faults of a kind have to meet a limit. A fault whose gap
 // does not end meets none.
 func TestThresholdsOfFaults(t *testing.T) {
@@ -309,9 +239,8 @@ func TestThresholdsOfFaults(t *testing.T) {
 		action string
 		back   time.Duration
 	}{{"kill", 300 * ms}, {"kill", 1000 * ms}, {"kill", 200 * ms}, {"stop", never}, {"stop", 200 * ms}} {
-		f := results.Fault{Action: one.action, Gap: map[string]int64{}}
 		o := scenario{back: one.back, detected: never, elected: never, switched: never, published: never, learned: never, end: 2 * time.Second}
-		o.observe().decompose(&f, 0, o.end, func(int) string { return "billing" })
+		f := o.decompose(one.action)
 		if ended := f.Step(results.StepAcknowledged) != nil; ended != (one.back != never) {
 			t.Errorf("%s, back after %s: acknowledged again: %v", one.action, one.back, ended)
 		}

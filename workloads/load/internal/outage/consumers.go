@@ -179,8 +179,9 @@ func (s *subscriber) readyTime(during span) time.Duration {
 	return ready
 }
 
-// trim removes the time in which the subscriber was not ready from both ends of a span. A delivery soon after a long
-// pause does not show when the broker was back, so that pause is removed as well.
+// trim removes the time in which the subscriber was not ready from both ends of a span. A short wait before a long pause
+// shows no outage yet, and a delivery soon after a pause does not show when the broker was back, so these pauses are removed
+// as well.
 func (s *subscriber) trim(during span, endsWithDelivery bool) span {
 	held := s.heldIn(during)
 	if len(held) == 0 {
@@ -188,11 +189,12 @@ func (s *subscriber) trim(during span, endsWithDelivery bool) span {
 	}
 
 	first, last := held[0], held[len(held)-1]
-	if first.from <= during.from {
+	pausedSoon := first.from-during.from < minLimit && first.length() >= minLimit
+	if first.from <= during.from || pausedSoon {
 		during.from = first.to
 	}
 
-	resumedSoon := endsWithDelivery && during.to-last.to < min(last.length(), firstLimit) && last != first
+	resumedSoon := endsWithDelivery && during.to-last.to < min(last.length(), firstLimit) && last.from > during.from
 	if last.to >= during.to || resumedSoon {
 		during.to = last.from
 	}
@@ -333,10 +335,8 @@ func (d *Detector) advanceConsumers(until time.Duration, sends map[string][]send
 
 // forget drops the silences that are final and not needed, and keeps the producers' outages that the detector is about to drop.
 func (s *subscriber) forget(until time.Duration, needed map[*feedSilence]bool, sends map[string][]sendOutage) {
-	oldest := until
 	for _, f := range s.feeds {
 		f.silences = slices.DeleteFunc(f.silences, func(p *feedSilence) bool { return isFinal(p.to, until) && !needed[p] })
-		oldest = min(oldest, f.silences[0].from)
 
 		for _, o := range sends[f.broker] {
 			for i := 0; o.isFinal && i < len(f.silences); i++ {
@@ -345,9 +345,5 @@ func (s *subscriber) forget(until time.Duration, needed map[*feedSilence]bool, s
 				}
 			}
 		}
-	}
-
-	for len(s.held) > 0 && s.held[0].to < oldest {
-		s.held = s.held[1:]
 	}
 }

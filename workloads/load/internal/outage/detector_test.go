@@ -58,6 +58,7 @@ type scenario struct {
 	every, length time.Duration
 	change        func(*send)
 	prepare       func(*Detector)
+	servesOther   bool // a second group receives each message at once
 	want          string
 }
 
@@ -65,6 +66,8 @@ type scenario struct {
 func (c scenario) run() (d *Detector, events []results.LiveEvent) {
 	var logs [3]Log
 	d, rounds, length := new(Detector), map[time.Duration][]func(*Log){}, cmp.Or(c.length, 30*sec)
+	d.AddSubscriber(Subscriber{Group: "c"})
+	d.AddSubscriber(Subscriber{Group: "other"})
 	if c.prepare != nil {
 		c.prepare(d)
 	}
@@ -74,10 +77,18 @@ func (c scenario) run() (d *Detector, events []results.LiveEvent) {
 		if c.change(s); s.called == never {
 			continue
 		}
-		add(s.ended, func(l *Log) { l.AddCall(at, s.called) })
 		add(s.ended, func(l *Log) { l.AddResult(slices.Index(brokers, s.broker), s.outcome, false, s.called, s.ended) })
-		if s.outcome == driver.Acked || s.stored {
-			add(s.delivered, func(l *Log) { l.Add(slices.Index(brokers, s.broker), Delivered, at, s.delivered) })
+		if s.outcome != driver.Acked && !s.stored {
+			continue
+		}
+
+		mark := func(m Mark) { add(m.At, func(*Log) { d.Add(m) }) }
+		mark(Mark{Kind: Delivered, Broker: s.broker, At: s.delivered})
+		if s.outcome == driver.Acked {
+			mark(Mark{Kind: Awaited, Broker: s.broker, First: s.ended, At: s.delivered})
+		}
+		if c.servesOther {
+			mark(Mark{Kind: Delivered, Broker: s.broker, Subscriber: 1, At: s.ended})
 		}
 	}
 	for at := time.Duration(0); at < length+10*sec; at += 100 * ms {
@@ -90,6 +101,17 @@ func (c scenario) run() (d *Detector, events []results.LiveEvent) {
 		events = append(events, d.Advance(at)...)
 	}
 	return d, events
+}
+
+// withhold makes broker b deliver nothing for three seconds.
+func withhold(s *send) {
+	if s.in(10*sec, 13*sec) && s.broker == "b" {
+		s.delivered = 13 * sec
+	}
+}
+
+func hold(from, to time.Duration) func(*Detector) {
+	return func(d *Detector) { d.Add(Mark{Kind: Held, First: from, At: to}) }
 }
 
 var scenarios = map[string]scenario{
@@ -129,7 +151,7 @@ var scenarios = map[string]scenario{
 	}, want: "pa 10000+2000±10 ca 10000+2000±10"},
 	"a quick change of master": {
 		change:  func(s *send) { s.fail(9950*ms, 9960*ms, driver.Busy); s.fail(10*sec, 10030*ms, driver.Busy) },
-		prepare: func(d *Detector) { d.AddRouteChange("a", "a1", "a2", 9900*ms, 10150*ms) }, want: "pa 10000+30±10",
+		prepare: func(d *Detector) { d.AddRouteChange("a", "a1", "a2", 9900*ms, 10150*ms) }, want: "pa 10000+30±10 ca 10000+30±10",
 	},
 	"out of the route without an error": {change: func(s *send) {
 		if s.in(10*sec, 14*sec) {
@@ -139,13 +161,19 @@ var scenarios = map[string]scenario{
 		d.AddRouteChange("a", "a1", "", 9*sec, 9250*ms)
 		d.AddRouteChange("a", "", "a1", 12*sec, 12250*ms)
 	}, want: "pa 10000+4000±1760 ca 10000+4000±10"},
-	"only deliveries stop": {change: func(s *send) {
-		if s.in(10*sec, 13*sec) && s.broker == "b" {
-			s.delivered = 13 * sec
-		}
-	}, want: "cb 10000+3000±10"},
+	"only deliveries stop":                    {change: withhold, want: "cb 10000+3000±10"},
+	"one of two groups is served":             {change: withhold, servesOther: true, want: "cb 10000+3000±10"},
+	"a member joins during the outage":        {change: withhold, prepare: hold(0, 11*sec), want: "cb 11000+2000±10"},
+	"the group pauses during the outage":      {change: withhold, prepare: hold(11*sec, 11500*ms), want: "cb 10000+3000±10"},
+	"the group pauses until after the outage": {change: withhold, prepare: hold(11500*ms, 13*sec), want: "cb 10000+1500±1500"},
+	"a fault stalls the broker briefly": {
+		change: func(s *send) { s.freeze(10*sec, 10070*ms) }, prepare: func(d *Detector) { d.AddFault("a", 10*sec) },
+		want: "pa 10000+70±10 ca 10000+70±10",
+	},
 
-	"slow to connect": {change: func(s *send) { s.freeze(0, 2*sec) }},
+	"a fault has no effect": {change: func(*send) {}, prepare: func(d *Detector) { d.AddFault("a", 10*sec) }},
+	"the group is paused":   {change: withhold, prepare: hold(10100*ms, 13*sec)},
+	"slow to connect":       {change: func(s *send) { s.freeze(0, 2*sec) }},
 	"the pacer stalls after messages that are filtered out": {change: func(s *send) {
 		if s.in(9*sec, 10*sec) {
 			s.delivered = never
@@ -154,7 +182,7 @@ var scenarios = map[string]scenario{
 		}
 	}},
 	"brief flow control": {change: func(s *send) { s.fail(10*sec, 10500*ms, driver.Busy) }},
-	"slow, with a pause": {change: func(s *send) { s.ended += 2 * sec; s.delivered += 3 * sec; s.skip(10*sec, 20*sec) }},
+	"slow, with a pause": {change: func(s *send) { s.ended += 2 * sec; s.delivered += 2500 * ms; s.skip(10*sec, 20*sec) }},
 	"scattered errors, with a pause": {change: func(s *send) {
 		if r := rand.New(rand.NewPCG(1, uint64(s.n))); r.IntN(5) == 0 {
 			s.fail(0, never, []driver.Outcome{driver.Timeout, driver.Broken, driver.Busy}[r.IntN(3)])
