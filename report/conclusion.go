@@ -50,7 +50,8 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 		}
 	}
 	hasOutage := len(run.Outages) > 0
-	faulted := len(run.OutageTotals) > 0 && slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action != results.Died })
+	isInjected := func(f results.Fault) bool { return f.Action != results.Died }
+	faulted := len(run.OutageTotals) > 0 && slices.ContainsFunc(run.Faults, isInjected)
 	failure := faulted && slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Action != "restart" })
 	leads := hasOutage || failure || run.Workload.Drill
 	backlog, stopped := largestBacklog(run)
@@ -99,7 +100,8 @@ func outageHeadline(l locale.Language, run *results.Run, label, clients string) 
 	totals, measured := run.OutageTotals[clients]
 	switch {
 	case o == nil && measured:
-		return Headline{Label: label, Value: l.Sprintf("none"), Note: l.Sprintf("a stall counts from %s", doc.Millis(totals.LimitMillis))}
+		note := l.Sprintf("a stall counts from %s", doc.Millis(totals.LimitMillis))
+		return Headline{Label: label, Value: l.Sprintf("none"), Note: note}
 	case o == nil:
 		return Headline{Label: label, Value: l.Sprintf("not measured"), Note: explainUnmeasuredOutage(l, run, clients)}
 	}

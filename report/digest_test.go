@@ -135,6 +135,16 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
+// inject gives a run faults, each with the outages that its gaps describe.
+func inject(r *results.Run, faults ...results.Fault) {
+	r.Faults, r.OutageTotals = faults, map[string]results.OutageTotals{results.Producers: {}, results.Consumers: {}}
+	for i, f := range faults {
+		for clients, gap := range gapOf {
+			r.Outages = append(r.Outages, results.Outage{Clients: clients, Millis: f.Gap[gap], Fault: &i})
+		}
+	}
+}
+
 func TestLeadingQuestion(t *testing.T) {
 	t.Parallel()
 	restart := kill(300, 400)
@@ -150,13 +160,14 @@ func TestLeadingQuestion(t *testing.T) {
 	}{
 		{func(r *results.Run) { backlog(r, 300, 700) }, QuestionLatency, "p99 send latency 990 µs"},
 		{func(r *results.Run) {
-			r.Faults = []results.Fault{kill(150, 900), kill(500, 300)}
+			inject(r, kill(150, 900), kill(500, 300))
 			backlog(r, 1000, 0)
 			ordered(r)
 		}, QuestionOutage,
-			"producers 500 ms cluster 120 ms + client 380 ms; longest of 2 faults: kill broker-a Outage for consumers 900 ms cluster 200 ms + client 700 ms"},
-		{func(r *results.Run) { r.Faults = []results.Fault{restart} }, QuestionOutage, "producers 300 ms"},
-		{func(r *results.Run) { r.Faults = []results.Fault{restart}; ordered(r) }, QuestionOrder, "Order violations 3"},
+			"consumers 900 ms cluster 200 ms + client 700 ms; longest of 2 outages: kill broker-a Outage for producers 500 ms"},
+		{func(r *results.Run) { inject(r, restart); ordered(r) }, QuestionOutage, "consumers 400 ms"},
+		{func(r *results.Run) { inject(r, restart); r.Outages = nil }, QuestionOutage, "producers none"},
+		{func(r *results.Run) { inject(r, restart); r.Outages = nil; ordered(r) }, QuestionOrder, "Order violations 3"},
 		{func(r *results.Run) { r.Phases[0].Closed = true; backlog(r, 1000, 0) }, QuestionBacklog, "Time to catch up 2.50 s"},
 		{func(r *results.Run) { r.Phases[0].Closed = true; backlog(r, 600, 400) }, QuestionThroughput, "Throughput 1,000/s"},
 		{func(r *results.Run) {
@@ -223,7 +234,7 @@ func TestOutageWithoutFault(t *testing.T) {
 	t.Parallel()
 	rec := sale(2)
 	rec.Run.Workload.Drill, rec.Run.OutageTotals = true, map[string]results.OutageTotals{results.Producers: {LimitMillis: 4000}}
-	wantAll(t, Summary(rec, tty.Options{}), "Outage for producers none a stall counts from 4 s", "Outage for consumers not measured needs a group without pauses")
+	wantAll(t, Summary(rec, tty.Options{}), "Outage for producers none a stall counts from 4 s", "Outage for consumers not measured no send waits")
 	rec.Run.Workload.Drill = false
 	rec.Run.Outages = []results.Outage{{Clients: results.Producers, Broker: "broker-b", AtMillis: 300, Millis: 5010, ResolutionMillis: 20, Open: true}}
 	wantAll(t, Summary(rec, tty.Options{}), "≥ 5.01 s broker-b, from 300 ms on", "producers broker-b – 300 ms ≥ 5.01 s 20 ms –")

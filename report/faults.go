@@ -74,7 +74,7 @@ func gapCell(f *results.Fault, part string) doc.Cell {
 }
 
 func missingCell(f *results.Fault) doc.Cell {
-	return doc.Count(f.MissingCount).If(!f.Unread && (len(f.Steps)+len(f.Gap) > 0 || f.MissingCount != 0))
+	return doc.Count(f.MissingCount).If(!f.Unread && (f.Observed() || f.MissingCount != 0))
 }
 
 func producersWaited(f *results.Fault) bool { return f.Gap[results.GapClient] > 0 }
@@ -98,7 +98,7 @@ func clusterMillis(f *results.Fault, gap string) int64 {
 
 // describeFault says how much of a gap was due to the cluster and how much to the clients.
 func describeFault(l locale.Language, f *results.Fault) []string {
-	if len(f.Steps)+len(f.Gap) == 0 {
+	if !f.Observed() {
 		return l.Sentences(f.Messages())
 	}
 	what := locale.Capitalize(present.FaultName(l, f))

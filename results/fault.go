@@ -137,6 +137,13 @@ func (f *Fault) Probed() bool {
 	return ok
 }
 
+// Observed reports whether the run has watched the effects of the fault, even if there were none.
+func (f *Fault) Observed() bool {
+	_, ofProducers := f.Gap[GapClient]
+	_, ofConsumers := f.Gap[GapConsume]
+	return ofProducers || ofConsumers || len(f.Steps) > 0
+}
+
 // Step returns the step with a name, nil if it was not seen.
 func (f *Fault) Step(name string) *FaultStep {
 	for i := range f.Steps {

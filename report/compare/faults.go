@@ -41,10 +41,10 @@ func (c *Comparison) faultKinds() []string {
 	return present.Distinct(all, func(f *results.Fault) string { return faultKind(c.l, f) })
 }
 
-// observedFaults returns the faults of a kind that have observed steps. The empty kind matches all.
+// observedFaults returns the faults of a kind that were observed. The empty kind matches all.
 func observedFaults(g *timeline.Timeline, kind string) (all []*results.Fault) {
 	for i := range g.Run.Faults {
-		if f := &g.Run.Faults[i]; len(f.Steps) > 0 && (kind == "" || faultKind(g.Lang, f) == kind) {
+		if f := &g.Run.Faults[i]; f.Observed() && (kind == "" || faultKind(g.Lang, f) == kind) {
 			all = append(all, f)
 		}
 	}

@@ -106,6 +106,7 @@ var defects = []defect{
 		"readySince > detector.Observed", "§ && !ACTIVE"},
 	{"withheld-unnoticed", "consumers have an outage only together with producers", inLedger + "send.go",
 		"v.sampleAck(seq, at.Broker, e.dueStep)", "if !ACTIVE { § }"},
-	{"outage-of-later-fault", "an outage is attributed to a fault that did not begin it", inLoad + "internal/failover/decompose.go",
+	{"outage-of-later-fault", "an outage is attributed to a fault that did not begin it",
+		inLoad + "internal/failover/decompose.go",
 		"f.AtMillis > o.AtMillis+inFlightMillis", "(§ && !ACTIVE)"},
 }

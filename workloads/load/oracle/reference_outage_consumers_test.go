@@ -96,7 +96,9 @@ func (r *reference) possibleOutage(d *drought) span {
 func (r *reference) checkConsumerOutages() {
 	for _, broker := range r.target.brokers {
 		droughts := r.droughts(broker)
-		reported := where(r.run.list("outages"), func(n node) bool { return n.text("clients") == "consumers" && n.text("broker") == broker })
+		reported := where(r.run.list("outages"), func(n node) bool {
+			return n.text("clients") == "consumers" && n.text("broker") == broker
+		})
 		for _, d := range droughts {
 			r.requireConsumerOutage(d, reported)
 		}
@@ -129,14 +131,17 @@ func (r *reference) checkConsumerOutage(n node, droughts []*drought) {
 		}
 	}
 	n.require("millis", extent.length() > 0 && covered >= extent.to, fmt.Sprint("an end by ", r.millis(covered)))
-	n.require("group", n.text("group") != "" || some(droughts, func(d *drought) bool { return d.group != droughts[0].group }), "a group")
+	ofSeveralGroups := some(droughts, func(d *drought) bool { return d.group != droughts[0].group })
+	n.require("group", n.text("group") != "" || ofSeveralGroups, "a group")
 	n.within("resolutionMillis", int(tick/ms), r.millis(r.returned))
 
 	neverEnded := some(droughts, func(d *drought) bool { return d.to == never })
 	n.require("unrecovered", !n.flag("unrecovered") || (neverEnded && n.flag("open")), false)
 
 	// The end is unknown if the wait ended for another reason than a delivery, or if the load paused.
-	mayBeOpen := neverEnded || some(droughts, func(d *drought) bool { return d.to-extent.to > sec-sampling || r.refusals(d) != nil })
+	mayBeOpen := neverEnded || some(droughts, func(d *drought) bool {
+		return d.to-extent.to > sec-sampling || r.refusals(d) != nil
+	})
 	n.require("open", !n.flag("open") || mayBeOpen || r.hasEvent("rewind"), false)
 
 	s := &silence{clients: "consumers", broker: n.text("broker"), start: extent.from - r.start, end: extent.to - r.start}
@@ -203,7 +208,8 @@ func (r *reference) hasFrequentDeliveries(d *drought) bool {
 func (r *reference) clearlyWaitingSince(d *drought) time.Duration {
 	waits := where(d.waits, func(w owed) bool { return w.from > d.from+sampling })
 	isUnsure := func(w owed) bool { return r.skips[w.claim] != nil || w.undecided || (w.due != 0 && !r.knowsDueTimes()) }
-	if waits == nil || some(d.waits, isUnsure) || some(r.sent, func(m *message) bool { return m.group.topic == d.group.topic && m.undecided }) {
+	hasUndecided := some(r.sent, func(m *message) bool { return m.group.topic == d.group.topic && m.undecided })
+	if waits == nil || some(d.waits, isUnsure) || hasUndecided {
 		return never
 	}
 

@@ -185,7 +185,8 @@ func (r *reference) handoffs(broker string, all []*silence, sends []observation)
 		})
 		found = append(found, reported...)
 
-		mayBeNone := !some(candidates, hasFailure) || some(candidates, func(s *silence) bool { return !s.isProducerOutage(sends, true) })
+		isExempt := func(s *silence) bool { return !s.isProducerOutage(sends, true) }
+		mayBeNone := !some(candidates, hasFailure) || some(candidates, isExempt)
 		r.run.require("outages", reported != nil || mayBeNone, fmt.Sprint("an outage of ", broker, " during ", during))
 	}
 	return found
@@ -240,7 +241,11 @@ func (r *reference) checkOutages() {
 		})
 	}
 	r.checkOutageTotals("producers", some(r.producers, isAcknowledged), limit)
-	r.checkOutageTotals("consumers", readsFrom(isAcknowledged), sec+2*sec*time.Duration(oneIf(readsFrom((*producerGroup).isHeldBack))))
+	limit = sec
+	if readsFrom((*producerGroup).isHeldBack) {
+		limit = 3 * sec
+	}
+	r.checkOutageTotals("consumers", readsFrom(isAcknowledged), limit)
 	r.checkMissing()
 }
 

@@ -71,7 +71,9 @@ func (s *observations) addSteps(f *results.Fault, producers, consumers interval,
 		add(m.seen, m.name, m.at, m.notBefore, cmp.Or(m.transition.source, m.source), m.detail)
 	}
 	add(waited && !unserved, results.StepServed, producers.to, producers.called-probeInterval, "new client", "")
-	add(consumers.length() > 0 && !consumers.open, results.StepReadable, consumers.to, consumers.to-probeInterval, "new consumer", "")
+
+	isReadable := consumers.length() > 0 && !consumers.open
+	add(isReadable, results.StepReadable, consumers.to, consumers.to-probeInterval, "new consumer", "")
 }
 
 // MayHaveBegun reports whether an outage began while an injected fault was in effect, or shortly afterwards.

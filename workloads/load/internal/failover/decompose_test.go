@@ -134,7 +134,9 @@ func (p *scenario) decompose(action string) results.Fault {
 func TestOutageBelongsToTheFaultThatBeganIt(t *testing.T) {
 	t.Parallel()
 	kill := func(broker string, at int64) results.Fault {
-		return results.Fault{Action: "kill", Broker: broker, Role: "master", AtMillis: at, ForMillis: 1000, Gap: map[string]int64{}}
+		return results.Fault{
+			Action: "kill", Broker: broker, Role: "master", AtMillis: at, ForMillis: 1000, Gap: map[string]int64{},
+		}
 	}
 	run := &results.Run{
 		Faults: []results.Fault{kill("a", 1000), kill("b", 2000), kill("a", 4000)},

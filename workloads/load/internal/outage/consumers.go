@@ -3,6 +3,7 @@ package outage
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"time"
 
 	"rmqbench/results"
@@ -64,6 +65,16 @@ func (s *subscriber) newSilence(from time.Duration) *feedSilence {
 		p.limit = firstLimit
 	}
 	return p
+}
+
+// patience returns for how long a subscriber may go without deliveries between two waits of one outage.
+func (p *feedSilence) patience() time.Duration { return max(p.limit, limitFactor*p.spacing) }
+
+// overlapping returns those of a broker's outages that overlap a span.
+func overlapping(all []sendOutage, during span) []sendOutage {
+	first := sort.Search(len(all), func(i int) bool { return all[i].to > during.from })
+	end := sort.Search(len(all), func(i int) bool { return all[i].from >= during.to })
+	return all[first:max(first, end)]
 }
 
 func (f *feed) current() *feedSilence { return f.silences[len(f.silences)-1] }
@@ -204,8 +215,11 @@ func (s *subscriber) trim(during span, endsWithDelivery bool) span {
 // outageIn applies rules 5 and 6 to a silence. sends are the broker's outages for producers that are not final, and
 // observed is the time up to which waiting messages are known.
 func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.Duration) (o deliveryOutage, ok bool) {
-	patience := max(p.limit, limitFactor*p.spacing)
-	refused, ofSends := s.refusedIn(p, sends)
+	refused, ofSends := s.refusedIn(p, overlapping(sends, p.span))
+	if refused.length() == 0 && p.demand.length() < p.limit {
+		return o, false
+	}
+
 	waited := span{from: never}
 	if p.demand.length() > 0 {
 		waited = s.trim(p.demand, false)
@@ -214,7 +228,7 @@ func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.
 	ready := s.readyTime(waited)
 	hasWaited := ready >= p.limit && ready*minReadyShare >= waited.length()
 	switch {
-	case refused.length() > 0 && waited.length() > 0 && waited.from-refused.to <= patience:
+	case refused.length() > 0 && waited.length() > 0 && waited.from-refused.to <= p.patience():
 		o.span = refused.join(p.demand)
 	case hasWaited && waited.length() > refused.length():
 		o.span, ofSends = p.demand, sendOutage{}
@@ -225,7 +239,7 @@ func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.
 	}
 
 	stillWaited := o.to == p.demand.to && (hasWaited || o.to > refused.to)
-	endsWithDelivery := p.to-o.to <= patience && (stillWaited || !ofSends.open)
+	endsWithDelivery := p.to-o.to <= p.patience() && (stillWaited || !ofSends.open)
 	if endsWithDelivery {
 		o.to = p.to
 	}
@@ -252,11 +266,12 @@ func (s *subscriber) refusedIn(p *feedSilence, sends []sendOutage) (refused span
 				continue
 			}
 
-			wasReceiving := s.readyTime(span{max(p.from, refused.to), both.from}) <= max(p.limit, limitFactor*p.spacing)
+			// Otherwise the refused messages may have been for other subscribers.
+			isReader := s.readyTime(span{max(p.from, refused.to), both.from}) <= p.patience() || p.to-o.to <= p.patience()
 			wasReady := s.readyTime(both) >= min(o.length()/2, minLimit)
 			isUnusual := min(p.to, o.to+p.spacing)-p.from >= limitFactor*p.spacing || both.length() >= max(minLimit, p.spacing)
 			loadHadEnded := o.open && o.lastTried-p.from < limitFactor*p.spacing // sends only waited for their timeouts
-			if wasReceiving && wasReady && isUnusual && !loadHadEnded {
+			if isReader && wasReady && isUnusual && !loadHadEnded {
 				refused, last = refused.join(both), o
 			}
 		}

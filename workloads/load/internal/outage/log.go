@@ -1,9 +1,9 @@
 // Package outage finds the times in which a broker did not serve the load, regardless of the cause.
 // docs/reference/results.md has the definition, and the comments here use its rule numbers.
 //
-// Generators condense their results and deliveries into Marks, a few per broker and tick. Marks may be split, repeated and reordered
-// without changing the result, so the marks of all stripes and generators are simply concatenated. The Detector replays
-// the marks in time order. Nothing here reads a clock, and times count from the start of the run.
+// Generators condense their results and deliveries into Marks, a few per broker and tick. Marks may be split,
+// repeated and reordered without changing the result, so the marks of all stripes and generators are simply concatenated.
+// The Detector replays the marks in time order. Nothing here reads a clock, and times count from the start of the run.
 package outage
 
 import (
