@@ -156,7 +156,8 @@ func (r *reference) checkConsumerOutage(n node, droughts []*drought) {
 func (r *reference) requireConsumerOutage(d *drought, reported []node) {
 	c := d.group
 	changes := some(r.events(), func(e event) bool { return e.group == c.name && e.what != "pause" })
-	mayBlockItself := (c.mode == "orderly" && c.fails) || (c.mode == "pop" && changes)
+	rewinds := some(r.events(), func(e event) bool { return e.group == c.name && e.what == "rewind" })
+	mayBlockItself := rewinds || (c.mode == "orderly" && c.fails) || (c.mode == "pop" && changes)
 	if r.died != never || mayBlockItself {
 		return
 	}

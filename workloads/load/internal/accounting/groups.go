@@ -100,7 +100,7 @@ func (a *Aggregator) ConsumingSince(group int, at time.Duration) time.Duration {
 func (a *Aggregator) BeginRewind(group int) {
 	a.Ledger.BeginRewind(group, a.start.Add(a.now))
 	a.groups[group].firstReplayAt.Store(0)
-	a.markGroup(group, outage.Mark{Kind: outage.Rebalanced, At: a.now})
+	a.markGroup(group, outage.Mark{Kind: outage.Rewound, At: a.now})
 }
 
 // UpdateRewind updates r with the progress of a group's latest rewind, which started at began.

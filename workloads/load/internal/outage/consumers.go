@@ -15,6 +15,9 @@ const (
 	// minReadyShare is the reciprocal of the share of an outage in which its subscriber must have been ready. Otherwise
 	// the moments between the deliveries to a saturated member would add up to an outage.
 	minReadyShare = 10
+	// rewindLimit is the limit for that long after a rewind. The official clients stop consuming for 10 s for each broker
+	// that tells them to reset their offsets.
+	rewindLimit = time.Minute
 )
 
 // Subscriber is a consumer group, or one member of a broadcast group.
@@ -29,6 +32,7 @@ type subscriber struct {
 	Subscriber
 	held         []span        // the times in which it was not ready for deliveries: in order, and disjoint
 	settlesUntil time.Duration // see firstLimit
+	rewindsUntil time.Duration // see rewindLimit
 	lastUnnamed  time.Duration // the latest delivery that named no broker, and therefore counts for all brokers
 	feeds        []*feed
 }
@@ -64,11 +68,16 @@ func (s *subscriber) newSilence(from time.Duration) *feedSilence {
 	if s.ReadsHeldBack || from <= s.settlesUntil {
 		p.limit = firstLimit
 	}
+	if from < s.rewindsUntil {
+		p.limit = rewindLimit
+	}
 	return p
 }
 
 // patience returns for how long a subscriber may go without deliveries between two waits of one outage.
-func (p *feedSilence) patience() time.Duration { return max(p.limit, limitFactor*p.spacing) }
+func (p *feedSilence) patience() time.Duration {
+	return max(min(p.limit, firstLimit), limitFactor*p.spacing)
+}
 
 // overlapping returns those of a broker's outages that overlap a span.
 func overlapping(all []sendOutage, during span) []sendOutage {
@@ -113,7 +122,12 @@ func (s *subscriber) apply(m Mark) {
 	case Rebalanced:
 		s.settlesUntil = m.At + firstLimit
 		for _, f := range s.feeds {
-			f.current().limit = firstLimit
+			f.current().limit = max(f.current().limit, firstLimit)
+		}
+	case Rewound:
+		s.rewindsUntil = m.At + rewindLimit
+		for _, f := range s.feeds {
+			f.current().limit = rewindLimit
 		}
 	}
 }

@@ -207,7 +207,7 @@ func (d *Detector) apply(m Mark, lastSend time.Duration) {
 		find(d.sends, m.Broker).serve(m, lastSend)
 		d.hasAck = true
 		d.lastAck, d.lastSend = max(d.lastAck, m.At), max(d.lastSend, m.At)
-	case Delivered, Awaited, Held, Rebalanced:
+	case Delivered, Awaited, Held, Rebalanced, Rewound:
 		if m.Subscriber < len(d.subscribers) {
 			d.subscribers[m.Subscriber].apply(m)
 		}

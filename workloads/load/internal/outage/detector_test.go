@@ -171,9 +171,10 @@ var scenarios = map[string]scenario{
 		want: "pa 10000+70±10 ca 10000+70±10",
 	},
 
-	"a fault has no effect": {change: func(*send) {}, prepare: func(d *Detector) { d.AddFault("a", 10*sec) }},
-	"the group is paused":   {change: withhold, prepare: hold(10100*ms, 13*sec)},
-	"slow to connect":       {change: func(s *send) { s.freeze(0, 2*sec) }},
+	"a fault has no effect":         {change: func(*send) {}, prepare: func(d *Detector) { d.AddFault("a", 10*sec) }},
+	"the client stops for a rewind": {change: withhold, prepare: func(d *Detector) { d.Add(Mark{Kind: Rewound, At: 9 * sec}) }},
+	"the group is paused":           {change: withhold, prepare: hold(10100*ms, 13*sec)},
+	"slow to connect":               {change: func(s *send) { s.freeze(0, 2*sec) }},
 	"the pacer stalls after messages that are filtered out": {change: func(s *send) {
 		if s.in(9*sec, 10*sec) {
 			s.delivered = never

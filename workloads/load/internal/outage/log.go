@@ -30,7 +30,8 @@ const (
 	Stalled          // a generator did not run from First until At
 	Awaited          // from First until At, a subscriber had not received a message that was acknowledged and due
 	Held             // from First until At, a subscriber had no members, was paused, or had a member without an idle handler
-	Rebalanced       // members joined or left a subscriber, or its offsets were reset
+	Rebalanced       // members joined or left a subscriber
+	Rewound          // a subscriber's offsets were reset
 	leftRoute
 	joinedRoute
 	disrupted // the broker lost its master between First and At, or a fault was injected
