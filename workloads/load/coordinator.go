@@ -3,6 +3,7 @@ package load
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -264,7 +265,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 		run.Faults = append(run.Faults, *co.nodeDeath)
 	}
 	run.Outages, run.OutageTotals = outages, totals
-	labelOutages(run)
+	failover.Attribute(run)
 	co.generators.describeClocks(co.clock, run.Generators)
 
 	m.Driver = co.cfg.DriverName

@@ -12,13 +12,14 @@ import (
 var listKeys = map[string][]string{
 	"phases": {"name"}, "operations": {"name", "group"}, "brokers": {"name", "broker"}, "priorities": {"priority"},
 	"groups": {"name"}, "thresholds": {"expression"}, "refusals": {"code"}, "events": {"what", "group", "target", "atMillis"},
-	"generators": {"index"}, "replication": {"broker"}, "queues": {"group", "queue"}, "steps": {"name"},
+	"generators": {"index"}, "replication": {"broker"}, "steps": {"name"},
 	"outages": {"clients", "broker", "atMillis"},
 }
 
 // comparison collects the differences between run.json and the reference.
 type comparison struct {
 	differences []string
+	isValid     bool              // the status of the verdict, which has a rule of its own
 	checked     map[string]bool   // by path
 	lists       map[string][]node // a cache, by path
 	rules       map[string]bool   // the fields that a rule was applied to, which are paths without keys

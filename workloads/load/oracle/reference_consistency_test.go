@@ -54,7 +54,7 @@ func (r *reference) checkMismatches(n node) {
 }
 
 func (r *reference) canReadBack() bool {
-	brokerIsAway := len(r.routes) > 0 && len(r.routes[len(r.routes)-1].masters) < len(r.target.brokers) && len(r.faults) == 0
+	brokerIsAway := len(r.routes) > 0 && len(r.routes[len(r.routes)-1].masters) < len(r.target.brokers)
 	return !r.cutShort && r.target.admin != "none" && !brokerIsAway
 }
 
@@ -112,6 +112,6 @@ func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 		n.equal("skippedOffsets", nil)
 		return
 	}
-	low, high := r.lossBounds(c, holes, holes*oneIf(!some(c.subscribers(), func(name string) bool { return r.finalLag[name] > 0 })))
+	low, high := r.lossBounds(c, holes*oneIf(!some(c.subscribers(), func(name string) bool { return r.finalLag[name] > 0 })))
 	n.within("skippedOffsets", reported+low-truncated, reported+high)
 }

@@ -34,14 +34,23 @@ func (r *reference) checkConsumerOnly() {
 	}
 	r.checkConsumerOnlyLedger(firsts)
 	r.checkGenerators()
-	received := count(firsts, func(d receipt) bool { return d.at >= r.load().from })
-	passed, corrupt := r.run.element("thresholds", "receive.count > 0"), r.run.element("thresholds", "corrupt == 0")
-	passed.expectResult(threshold{cmp: ">"}, float64(received), false)
-	corrupt.expectResult(threshold{cmp: "=="}, r.run.child("ledger").number("corrupt"), !some(firsts, func(d receipt) bool { return !d.anonymous }))
-	passed.equal("default", true)
-	corrupt.equal("default", true)
-	r.run.child("verdict").equal("status", "valid")
-	r.run.child("verdict").equal("result", map[bool]string{true: "PASS", false: "FAIL"}[received > 0 && r.run.child("ledger").count("corrupt") == 0])
+	r.checkOutageTotals("consumers", r.target.admin != "none", sec)
+
+	received := threshold{op: "receive", metric: "count", cmp: ">"}
+	n := r.run.element("thresholds", received)
+	n.expectResult(received, float64(count(firsts, func(d receipt) bool { return d.at >= r.load().from })), false)
+	n.equal("default", true)
+	r.checkBlame(n, received)
+
+	if corrupt := (threshold{metric: "corrupt", cmp: "=="}); some(firsts, func(d receipt) bool { return !d.anonymous }) {
+		n := r.run.element("thresholds", corrupt)
+		n.expectResult(corrupt, r.run.child("ledger").number("corrupt"), false)
+		n.equal("default", true)
+		r.checkBlame(n, corrupt)
+	}
+	r.checkServing()
+	r.checkVerdict()
+
 	if last := r.phases[len(r.phases)-1]; last.name == "drain" && r.target.admin != "none" && r.stop < r.planned[len(r.planned)-1].to {
 		hasUnread := func(c *consumerGroup) bool { return r.unread(c).low.at(r.stop-1) > 0 }
 		r.run.require("finished", !some(r.consumers, hasUnread), "a drain that lasts while there is a backlog")

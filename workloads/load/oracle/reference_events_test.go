@@ -17,7 +17,7 @@ func (r *reference) checkEvents() {
 	for _, e := range r.events() {
 		n := r.run.element("events", e.what, e.group, e.broker, r.millis(e.at))
 		n.require("what", n.exists(), e.what)
-		n.equal("failed", e.broker != "" && r.faults[0].failed)
+		n.equal("failed", false)
 		switch e.what {
 		case "pause":
 			n.equal("tookMillis", int(e.length/ms))
@@ -44,7 +44,7 @@ func (r *reference) collectSkips() {
 	for _, g := range r.consumers {
 		missing, chosen := where(r.claims(g), func(c claim) bool { return r.byClaim[c] == nil }), 0
 		for _, c := range missing {
-			r.skipped[c] = c.isLocated() && r.isSkipped(c) || r.isDead(c)
+			r.skipped[c] = (c.isLocated() && r.isSkipped(c) && !r.isProvenGone(c.message)) || r.isDead(c)
 		}
 		for i, p := range r.phases {
 			for _, op := range []string{"receive", "delivery"} {
@@ -52,7 +52,7 @@ func (r *reference) collectSkips() {
 					return !r.skipped[c] && r.phaseOf(c.message) == i && (c.due > 0) == (op == "delivery")
 				})
 				candidates := where(rest, func(c claim) bool {
-					return !c.isLocated() && some(r.rewinds, func(w *rewind) bool { return w.group == g.name && c.intended < w.at })
+					return !c.isLocated() && !r.isProvenGone(c.message) && some(r.rewinds, func(w *rewind) bool { return w.group == g.name && c.intended < w.at })
 				})
 				n := r.run.element("phases", p.name).element("operations", op, strings.Repeat(g.name, oneIf(len(r.consumers) > 1)))
 				for _, c := range candidates[:min(len(candidates), max(0, len(rest)-n.child("latency").count("failed")))] {
@@ -113,7 +113,7 @@ func (r *reference) checkReplays(n node, c *consumerGroup) {
 		expected, replayed := r.replays(w)
 		earlier, last = earlier+last, expected-len(replayed)
 	}
-	low, high := r.lossBounds(c, last, last*oneIf(r.finalLag[c.name] == 0))
+	low, high := r.lossBounds(c, last*oneIf(r.finalLag[c.name] == 0))
 	proven := last - n.within("notReached", last-high, last-low)
 	n.within("notReplayed", proven, proven+earlier)
 }

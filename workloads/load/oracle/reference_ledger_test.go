@@ -35,9 +35,7 @@ func (r *reference) checkLedger() {
 	n.equal("unknownReceived", count(received, r.isUnknown))
 	n.equal("visible", count(received, r.isRolledBack))
 	n.equal("resent", count(r.sent, func(m *message) bool { return m.resent != never && r.isKnown(m.generator, m.resent) }))
-	n.equal("unchecked", count(r.sent, func(m *message) bool {
-		return r.isAcked(m) && !some(r.consumers, func(c *consumerGroup) bool { return c.selects(m) || c.filter == "opaque" && c.topic == m.group.topic })
-	}))
+	r.checkUnsubscribed(n)
 	n.equal("corrupt", count(r.receipts, func(d receipt) bool { return d.corrupt }))
 	n.equal("misrouted", count(r.receipts, func(d receipt) bool { return d.message != nil && !d.consumers.selects(d.message) }))
 	n.equal("foreign", count(r.receipts, func(d receipt) bool { return d.message == nil }))
@@ -50,9 +48,10 @@ func (r *reference) checkLedger() {
 		r.checkKeyOrder(g, c, where(own, r.isFirst))
 		r.checkFetchOrder(g, c, where(own, func(d receipt) bool { return d.attempt == 0 }))
 	}
-	for name := range strings.FieldsSeq("received lost left dead duplicated retried replayed redelivered copies notReplayed notReached outOfOrder") {
+	for name := range strings.FieldsSeq("received left leftAsPlanned dead duplicated retried replayed redelivered copies notReplayed notReached outOfOrder") {
 		n.equal(name, sum(n.list("groups"), func(g node) int { return g.count(name) }))
 	}
+	n.equal("lost", n.count("lostUnsubscribed")+sum(n.list("groups"), func(g node) int { return g.count("lost") }))
 	for _, name := range []string{"skippedOffsets", "backwardSteps"} {
 		checked := where(n.list("groups"), func(g node) bool { return g.values[name] != nil })
 		n.equalIfChecked(name, checked != nil, sum(checked, func(g node) int { return g.count(name) }))
@@ -63,6 +62,37 @@ func (r *reference) checkLedger() {
 		listed, _ := n.values["notChecked"].([]any)
 		n.require("notChecked", slices.Contains(listed, any(name)) != r.isMeasured(n, name), "the opposite for "+name)
 	}
+}
+
+// isDeferred reports whether the target chooses when m reaches its queue, so that no read can prove that it never will.
+func (m *message) isDeferred() bool { return m.due > 0 || m.group.kind == "transaction" }
+
+// isProvenGone reports whether reading the topics shows that m is lost.
+func (r *reference) isProvenGone(m *message) bool {
+	return r.canReadBack() && m.copies == 0 && !m.isDeferred()
+}
+
+// foundBounds returns how many of some messages a read of the topics must and may find.
+func (r *reference) foundBounds(all []*message) (low, high int) {
+	if r.cutShort || r.target.admin == "none" {
+		return 0, 0
+	}
+
+	stored := where(all, func(m *message) bool { return m.copies > 0 })
+	return count(stored, func(m *message) bool { return !m.isDeferred() }), len(stored)
+}
+
+// checkUnsubscribed checks the acknowledged messages that no group subscribes to.
+func (r *reference) checkUnsubscribed(n node) {
+	all := where(r.sent, func(m *message) bool {
+		mayWant := func(c *consumerGroup) bool { return c.selects(m) || (c.filter == "opaque" && c.topic == m.group.topic) }
+		return r.isAcked(m) && !some(r.consumers, mayWant)
+	})
+
+	lost := count(all, r.isProvenGone)
+	low, high := r.foundBounds(all)
+	n.equal("lostUnsubscribed", lost)
+	n.within("unchecked", len(all)-lost-high, len(all)-lost-low)
 }
 
 func (n node) equalIfChecked(name string, checked bool, want int) {
@@ -81,8 +111,7 @@ func (r *reference) isMeasured(n node, name string) bool {
 	case n.count(name) > 0 || slices.Contains([]string{"sent", "failed", "unknown"}, name) || slices.Contains(consistencyChecks, name):
 		return true
 	case name == "lost":
-		return n.count("left")+n.count("unchecked") == 0 && n.count("received") > 0 && !r.hasOpaqueGroup(n) &&
-			some(append(n.list("groups"), n), func(g node) bool { return g.count("expected") > 0 })
+		return unaccounted(n) == 0 && !r.hasOpaqueGroup(n) && n.count("acked")+n.count("expected") > 0 && !r.isBlind()
 	case name == "early":
 		return r.knowsDueTimes() && some(r.receipts, func(d receipt) bool { return d.message != nil && d.due > 0 })
 	case name == "visible":
@@ -95,55 +124,23 @@ func (r *reference) hasOpaqueGroup(n node) bool {
 	return some(append(n.list("groups"), n), func(g node) bool { return g.count("expected") < 0 })
 }
 
-// wasIdle reports whether nobody received anything at the end of the drain, although the group was ready to.
-func (r *reference) wasIdle(c *consumerGroup, length time.Duration) bool {
-	end := span{r.stop - length, r.stop}
-	return !r.cutShort && r.consumingTime(end, c) == length && !some(r.receipts, func(d receipt) bool { return end.has(d.at) && r.isFirst(d) })
+// unaccounted returns the messages of the ledger, or of one of its groups, that are neither known to be safe nor to be lost.
+func unaccounted(n node) int {
+	return n.count("left") - n.count("leftAsPlanned") + n.count("unchecked")
 }
 
-// hasNoLag reports whether the target says that it has no lag for the group, so that idleness must stand in for it.
-func (r *reference) hasNoLag(c *consumerGroup) bool {
-	return c.broadcast || r.target.admin == "lag unknown"
+// isBlind reports whether the run has neither consumers nor the right to read.
+func (r *reference) isBlind() bool { return len(r.consumers) == 0 && r.target.admin == "none" }
+
+// hasPassedAll reports whether the target has told the run that it holds nothing more for a group. The lag of a POP group or a
+// broadcast group does not say that.
+func (r *reference) hasPassedAll(c *consumerGroup) bool {
+	return !r.cutShort && r.target.admin == "full" && r.finalLag[c.name] == 0 && c.mode != "pop" && !c.broadcast
 }
 
-// hiddenUntil returns until when the target may hold messages for a group that its lag does not show.
-func (r *reference) hiddenUntil(c *consumerGroup) time.Duration {
-	var held time.Duration
-	for _, p := range where(r.producers, func(p *producerGroup) bool { return p.topic == c.topic }) {
-		held = max(held, map[string]time.Duration{"timer": 8 * sec, "level": levelDelay, "transaction": 2 * checkDelay}[p.kind])
-	}
-	if c.mode == "pop" {
-		held += invisibleTime + time.Duration(oneIf(c.fails || r.wasDisturbed(c, never)))*time.Minute
-	} else if c.fails {
-		held += 2 * levelDelay
-	}
-	if held > 0 && r.target.hidesLevels {
-		return never
-	}
-	last := r.load().to
-	for _, d := range where(r.receipts, func(d receipt) bool { return d.consumers == c && (d.failed || c.mode == "pop") }) {
-		last = max(last, d.at)
-	}
-	return (last + held + 5*sec) * time.Duration(oneIf(held > 0))
-}
-
-// canProveLoss reports whether the run has every means to know that nothing more will reach the group.
-func (r *reference) canProveLoss(c *consumerGroup) bool {
-	if r.cutShort || r.stop < r.hiddenUntil(c) {
-		return false
-	}
-	if r.hasNoLag(c) {
-		return r.wasIdle(c, idleTime+2*reportInterval) && r.stop > r.load().to+idleTime+2*reportInterval
-	}
-	return r.target.admin == "full" && r.finalLag[c.name] == 0
-}
-
-// lossBounds returns how many of some missing deliveries must and may be reported as lost, if the target has destroyed some.
-func (r *reference) lossBounds(c *consumerGroup, missing, destroyed int) (low, high int) {
-	if high = destroyed; r.hasNoLag(c) && r.wasIdle(c, idleTime-reportInterval) {
-		high = missing // a broker that withholds them for so long looks the same
-	}
-	return destroyed * oneIf(r.canProveLoss(c)), high
+// lossBounds returns how many of some skipped offsets must and may be reported.
+func (r *reference) lossBounds(c *consumerGroup, skipped int) (low, high int) {
+	return skipped * oneIf(r.hasPassedAll(c)), skipped
 }
 
 func (r *reference) checkLosses(n node, c *consumerGroup, firsts []receipt) {
@@ -162,9 +159,24 @@ func (r *reference) checkLosses(n node, c *consumerGroup, firsts []receipt) {
 	n.equal("unretried", len(unretried))
 	isSkipped := func(c claim) bool { return r.skipped[c] }
 	n.equal("skipped", count(missing, isSkipped))
-	missing = append(slices.DeleteFunc(missing, isSkipped), unretried...)
-	low, high := r.lossBounds(c, len(missing), count(missing, func(c claim) bool { return r.fates[c] == "destroyed" || r.isSkipped(c) && r.byClaim[c] == nil }))
-	n.equal("left", len(missing)-n.within("lost", low, high))
+	missing = slices.DeleteFunc(missing, isSkipped)
+
+	// A retry that has not come may only be late, so it is never lost.
+	isDestroyed := func(c claim) bool { return r.fates[c] == "destroyed" || r.isSkipped(c) }
+	isProven := func(one claim) bool {
+		return r.isProvenGone(one.message) || (r.hasPassedAll(c) && isDestroyed(one) && one.copies > 0 && !one.isDeferred())
+	}
+	lost := n.within("lost", count(missing, isProven), count(missing, isDestroyed))
+	missing = append(missing, unretried...)
+	n.equal("left", len(missing)-lost)
+
+	var left []*message
+	for _, one := range missing {
+		left = append(left, one.message)
+	}
+	low, high := r.foundBounds(left)
+	isAway := oneIf(r.consumingTime(span{r.stop - 1, r.stop}, c) == 0)
+	n.within("leftAsPlanned", (low-lost)*isAway, high*isAway)
 }
 
 // wasDisturbed reports whether members or brokers came or went before a time, so that offsets may not have been committed.
@@ -245,7 +257,7 @@ func (r *reference) checkViolations(ledger node) {
 					return v.locates(d.place.at(o)) && d.offset-d.gap <= o && o < d.offset
 				})
 		case "lost":
-			holds = holds && (deliveries == nil || some(deliveries, func(d receipt) bool { return d.failed || d.consumers.broadcast }))
+			holds = holds && (deliveries == nil || some(deliveries, func(d receipt) bool { return d.consumers.broadcast }))
 		case "duplicated":
 			holds = holds && len(deliveries) > 1
 		case "corrupt":

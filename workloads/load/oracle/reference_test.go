@@ -10,7 +10,6 @@ const (
 	reportInterval  = 100 * ms // of generators
 	backlogInterval = 20 * ms
 	phaseEndLead    = 10 * ms // with remote generators, after the last response of a phase that ends by its count
-	idleTime        = 3 * sec
 )
 
 // reference computes what run.json must say. It takes from run.json only the start of the run, and values that
@@ -51,6 +50,7 @@ func compareWithReference(s *scenario, log *history, run map[string]any) (best *
 	}
 	for _, lastReport := range append(candidates, log.died) {
 		c := &comparison{checked: map[string]bool{}, rules: map[string]bool{}, lists: map[string][]node{}}
+		c.isValid = node{values: run}.child("verdict").text("status") == "valid"
 		(&reference{scenario: s, history: log, run: node{comparison: c, values: run}, lastReport: lastReport}).check()
 		if best == nil || len(c.differences) < len(best.differences) {
 			best = c

@@ -17,28 +17,27 @@ func (t threshold) holds(v float64) bool {
 
 func (t threshold) isVolume() bool { return t.metric == "rate" || t.metric == "count" }
 
-// allThresholds returns the workload's thresholds and the default checks, except that on errors.
+// allThresholds returns the workload's thresholds, and the default checks that the run has, except that on errors. A default
+// check must be there if the run has measured its count.
 func (r *reference) allThresholds() []threshold {
-	all, awaitsAcks := slices.Clone(r.thresholds), func(g *producerGroup) bool { return g.kind != "one-way" }
-	if some(r.producers, awaitsAcks) {
-		all = append(all, threshold{op: "send", metric: "count", cmp: ">", isDefault: true})
+	all := slices.Clone(r.thresholds)
+	add := func(t threshold, isRequired bool) {
+		t.isDefault = true
+		isOwn := some(r.thresholds, func(own threshold) bool { return own.String() == t.String() })
+		if !isOwn && (isRequired || r.run.element("thresholds", t).exists()) {
+			all = append(all, t)
+		}
+	}
+
+	if some(r.producers, func(g *producerGroup) bool { return g.kind != "one-way" }) {
+		add(threshold{op: "send", metric: "count", cmp: ">"}, true)
 	} else if len(r.consumers) > 0 {
-		all = append(all, threshold{op: "receive", metric: "count", cmp: ">", isDefault: true})
+		add(threshold{op: "receive", metric: "count", cmp: ">"}, true)
 	}
-	metrics := append([]string{"lost", "corrupt"}, consistencyChecks...)
-	for _, p := range r.producers {
-		metrics = append(metrics, map[string][]string{"transaction": {"visible"}, "timer": {"early"}, "level": {"early"}}[p.kind]...)
-	}
-	for _, metric := range metrics {
-		own := where(r.thresholds, func(t threshold) bool { return t.metric == metric })
-		if own == nil {
-			all = append(all, threshold{metric: metric, cmp: "==", isDefault: true})
-		}
-		for _, c := range r.consumers {
-			if own != nil && !some(own, func(t threshold) bool { return t.group == "" || t.group == c.name }) {
-				all = append(all, threshold{group: c.name, metric: metric, cmp: "==", isDefault: true})
-			}
-		}
+
+	ledger := r.run.child("ledger")
+	for _, metric := range append([]string{"lost", "corrupt", "misrouted", "visible", "early"}, consistencyChecks...) {
+		add(threshold{metric: metric, cmp: "=="}, r.isMeasured(ledger, metric) || (metric == "lost" && unaccounted(ledger) > 0 && !r.isBlind()))
 	}
 	return all
 }
@@ -54,6 +53,7 @@ func (r *reference) checkThresholds() {
 		if t.aborts {
 			r.checkAbort(n, t)
 		}
+		r.checkBlame(n, t)
 		switch {
 		case n.flag("aborted"):
 		case t.op == "delivery" && t.unit == "us" && !r.knowsDueTimes():
@@ -77,6 +77,54 @@ func (r *reference) checkThresholds() {
 		}
 	}
 	r.checkDefaultErrorRate()
+	r.checkServing()
+}
+
+// checkBlame checks that a refuted threshold, and no other, names a party. The generator must really have been late.
+func (r *reference) checkBlame(n node, t threshold) {
+	parties := []string{""}
+	if !n.flag("passed") && !n.flag("open") {
+		parties = []string{"target"}
+		if !t.isOfSends() && !t.isOfOutages() && (t.op != "" || t.phase != "") { // the simulated handlers may be too slow
+			parties = append(parties, "client")
+		}
+		if r.mayBlameGenerator(t) {
+			parties = append(parties, "generator")
+		}
+	}
+	n.require("blame", slices.Contains(parties, n.text("blame")), parties)
+
+	needsAdvice := n.flag("open") && n.isValid
+	n.require("advice", (n.values["advice"] != nil) == needsAdvice, needsAdvice)
+}
+
+// checkServing checks that a broker which is reported as not serving has had trouble. The properties check the converse.
+func (r *reference) checkServing() {
+	names, isKnown := r.run.values["unrecovered"].([]any)
+	r.run.require("unrecovered", len(names) == 0 || r.hadTroubleInTheEnd(), "no broker")
+	r.run.require("unrecovered", isKnown || r.cutShort || r.target.admin == "none" || len(r.producers) == 0, "a list")
+
+	t := threshold{metric: "outage.unrecovered", cmp: "=="}
+	n := r.run.element("thresholds", t)
+	n.expectResult(t, float64(len(names)), !isKnown)
+	n.equal("default", true)
+	r.checkBlame(n, t)
+
+	t.metric = "events.failed"
+	if n := r.run.element("thresholds", t); n.exists() {
+		n.expectResult(t, 0, false)
+		n.equal("default", true)
+	}
+}
+
+// hadTroubleInTheEnd reports whether a broker was failing when the load stopped, or has acknowledged nothing since it failed.
+func (r *reference) hadTroubleInTheEnd() bool {
+	if some(r.unplanned, func(f failure) bool { return f.to > r.stop }) || some(r.faults, func(f *fault) bool { return f.to >= r.stop }) {
+		return true
+	}
+
+	isSlowerThanTimeout := r.target.spacing > 0 || r.target.shares["rejected"] >= 1
+	return isSlowerThanTimeout || (r.target.admin == "none" && some(r.outages, func(s *silence) bool { return s.b == never }))
 }
 
 var leadingNumber = regexp.MustCompile(`^([0-9][0-9,]*)(\.[0-9]+)?( ms| s\b)?`)
@@ -85,8 +133,13 @@ var leadingNumber = regexp.MustCompile(`^([0-9][0-9,]*)(\.[0-9]+)?( ms| s\b)?`)
 func (n node) expectResult(t threshold, v float64, open bool) {
 	slack := (v*precision + 1) * float64(oneIf(t.unit == "us" && t.op != ""))
 	tooClose := math.Abs(v-t.limit) <= slack && t.metric == "mean" && !math.IsInf(v, 1)
-	n.require("passed", n.flag("passed") == (t.holds(v) && !open) || tooClose, fmt.Sprint("the opposite: the value is ", v, ", not ", n.text("actual")))
-	n.equal("open", open)
+	// A run that is not valid proves nothing, and may leave a failure unknown too.
+	open = open || math.IsNaN(v)
+	isProven := t.holds(v) && !open && n.isValid
+	isRefuted := !n.flag("passed") && !n.flag("open")
+	n.require("passed", n.flag("passed") == isProven || tooClose, fmt.Sprint("the opposite: the value is ", v, ", not ", n.text("actual")))
+	n.require("open", isRefuted == (!t.holds(v) && !open) || (!isRefuted && !n.isValid) || tooClose, fmt.Sprint("the opposite: the value is ", v))
+
 	parts := leadingNumber.FindStringSubmatch(n.text("actual"))
 	if parts == nil {
 		n.require("actual", open || math.IsNaN(v) || math.IsInf(v, 1), v)
@@ -205,66 +258,48 @@ func (r *reference) catchUpValue(t threshold) float64 {
 	return math.Inf(1)
 }
 
-// checkLedgerThreshold applies the rule that a limit on violations must hold even with every unchecked message added.
+// checkLedgerThreshold applies the rule that a limit on loss must hold even with every message whose fate is not known.
 func (r *reference) checkLedgerThreshold(n node, t threshold) {
 	counts := r.run.child("ledger")
 	if t.group != "" {
 		counts = counts.element("groups", t.group)
 	}
-	v, doubt := counts.number(t.metric), counts.number("left")
-	kinds := map[string]string{"early": "timer level", "visible": "transaction"}[t.metric]
-	if some(r.producers, func(p *producerGroup) bool {
-		return (kinds == "" || strings.Contains(kinds, p.kind)) && !some(r.consumers, func(c *consumerGroup) bool { return c.topic == p.topic && c.filter == "" })
-	}) {
-		doubt += counts.number("unchecked")
+
+	v := counts.number(t.metric)
+	open := !r.isMeasured(counts, t.metric)
+	if t.metric == "lost" && (v > 0 || unaccounted(counts) > 0) && !r.isBlind() {
+		open = r.hasOpaqueGroup(counts) || !t.holds(v+float64(unaccounted(counts)))
 	}
-	measured := r.isMeasured(counts, t.metric)
-	switch t.metric {
-	case "failed", "unknown", "offsetConflicts": // producers see these
-		doubt = 0
-	case "skippedOffsets", "backwardSteps":
-		measured = measured && !some(counts.list("groups"), func(g node) bool { return g.values[t.metric] == nil })
-	case "lost":
-		measured = (measured || counts.count("left") > 0 || doubt > 0 && counts.count("received") > 0) && !r.hasOpaqueGroup(counts)
-		gone := r.missing - counts.count("disappeared")
-		if t.group == "" && !t.holds(max(v, float64(gone))) { // what a fault destroyed is lost even if no consumer noticed
-			v = max(v, float64(gone))
-		}
-		if t.isDefault && v == 0 {
-			v = r.undelivered(n, t)
-		}
-	}
-	n.expectResult(t, v, t.holds(v) && (!measured || !t.holds(v+doubt)))
+	n.expectResult(t, v, open && t.holds(v))
 }
 
-// undelivered returns how many messages fail the default check on loss because consumers waited for them in vain.
-func (r *reference) undelivered(n node, t threshold) float64 {
-	low, high := 0.0, 0.0
-	for _, c := range where(r.consumers, func(c *consumerGroup) bool { return t.group == "" || t.group == c.name }) {
-		left := r.run.child("ledger").element("groups", c.name).number("left")
-		notDue := some(r.claims(c), func(c claim) bool { return c.due > r.stop && r.byClaim[c] == nil })
-		high += left * float64(oneIf(r.wasIdle(c, idleTime-reportInterval) && !notDue))
-		unexplained := !c.fails && r.stop > max(r.hiddenUntil(c), r.load().to+idleTime+2*reportInterval) && !r.wasDisturbed(c, never)
-		low += left * float64(oneIf(r.wasIdle(c, idleTime+2*reportInterval) && unexplained))
-	}
-	shown, _ := strconv.ParseFloat(leadingNumber.FindString(n.text("actual")), 64)
-	return min(max(shown, low), high)
-}
-
-// checkDefaultErrorRate checks the sends that no threshold of the workload and no planned fault accounts for.
+// checkDefaultErrorRate checks the share of failed sends. It leaves to the properties which errors a planned fault excuses,
+// and requires only that these are errors after the fault began.
 func (r *reference) checkDefaultErrorRate() {
 	t := threshold{op: "send", metric: "errorRate", cmp: "<=", limit: 1, unit: "%"}
-	covered := where(r.operation("send", "", ""), func(s *sample) bool {
-		replaces := func(t threshold) bool {
-			return t.metric == "errorRate" && (t.op == "send" || t.op == "reply" && s.group.kind == "request") && r.scope(t).has(s.intended) &&
-				(t.group == "" || t.group == s.owner) && (t.broker == "" || t.broker == s.via)
-		}
-		return r.load().has(s.intended) && s.result != "" && !some(r.thresholds, replaces) && !some(r.faults, func(f *fault) bool { return s.end > f.from })
+	covered := where(r.operation("send", "", ""), func(s *sample) bool { return r.load().has(s.intended) && s.result != "" })
+	excusable := count(covered, func(s *sample) bool {
+		return s.isFailure() && some(r.faults, func(f *fault) bool { return s.end >= f.from })
 	})
-	if n := r.run.element("thresholds", t); n.exists() || covered != nil {
-		n.equal("default", true)
-		n.expectResult(t, 100*float64(count(covered, (*sample).isFailure))/float64(len(covered)), covered == nil)
+
+	n := r.run.element("thresholds", t)
+	if !n.exists() {
+		n.require("expression", len(covered) == excusable, t)
+		return
 	}
+	n.equal("default", true)
+	r.checkBlame(n, t)
+
+	failed := count(covered, (*sample).isFailure)
+	high := 100 * float64(failed) / float64(len(covered))
+	low := 100 * float64(failed-excusable) / float64(max(1, len(covered)-excusable))
+	shown, _ := strconv.ParseFloat(leadingNumber.FindString(n.text("actual")), 64)
+	if shown == t.limit && low <= t.limit && t.limit < high && !n.flag("passed") { // the digits do not show that it is just above
+		shown = high
+	}
+
+	v := min(max(shown, low), high)
+	n.expectResult(t, v, excusable > 0 && n.flag("open"))
 }
 
 // mayBlameGenerator reports whether a latency threshold may have failed only because the generator was late.
@@ -273,36 +308,41 @@ func (r *reference) mayBlameGenerator(t threshold) bool {
 	return t.isOfSends() && t.unit == "us" && late > float64(latenessLimit/us)
 }
 
+// checkVerdict checks that a run is incomplete or invalid only for a true reason, and that the result is the worst of its parts.
+// The properties check whether it is the result that a user would expect.
 func (r *reference) checkVerdict() {
 	isMeasured := func(m *message) bool { return r.load().has(m.intended) }
 	isLate := func(keep func(*message) bool) bool {
 		times := r.lateness(func(m *message) bool { return isMeasured(m) && keep(m) }).times
 		return 100*count(times, func(t time.Duration) bool { return t.Truncate(us) > latenessLimit }) > len(times)
 	}
-	drops := count(r.dropped, isMeasured)
-	invalid := isLate(func(*message) bool { return true }) || 1000*drops > drops+count(r.sent, isMeasured) ||
-		some(r.faults, func(f *fault) bool { return f.failed })
+	invalid := isLate(func(*message) bool { return true })
 	for i := range r.fleet.clocks {
 		invalid = invalid || isLate(func(m *message) bool { return m.generator == i })
 	}
-	n, status, result := r.run.child("verdict"), "valid", "PASS"
-	mayBeInvalid := some(r.thresholds, func(t threshold) bool {
-		return r.mayBlameGenerator(t) && !r.run.element("thresholds", t).flag("passed")
-	})
+
+	thresholds := r.run.list("thresholds")
+	droppedInStall := some(r.dropped, func(m *message) bool { return isMeasured(m) && r.stall.has(m.scheduled()) })
+	mayBeInvalid := droppedInStall || some(thresholds, func(t node) bool { return t.text("blame") == "generator" })
+
+	n, status := r.run.child("verdict"), "valid"
 	if r.cutShort {
-		status, result = "incomplete", "INCOMPLETE"
-	} else if invalid || mayBeInvalid && n.text("status") == "invalid" {
-		status, result = "invalid", "INVALID"
-	}
-	for _, t := range r.run.list("thresholds") {
-		ofLedger := some(r.allThresholds(), func(o threshold) bool {
-			return o.op+o.phase == "" && !o.isOfOutages() && o.String() == t.text("expression")
-		})
-		counts := status == "valid" && (!t.flag("open") || !t.flag("default")) || status == "invalid" && ofLedger && !t.flag("open")
-		if t.flag("aborted") || counts && !t.flag("passed") {
-			result = "FAIL"
-		}
+		status = "incomplete"
+	} else if invalid || (mayBeInvalid && n.text("status") == "invalid") {
+		status = "invalid"
 	}
 	n.require("status", n.text("status") == status, fmt.Sprint(status, "; the reasons are ", n.values["reasons"]))
+	n.equal("sendsOnly", r.isBlind() || (len(r.consumers) == 0 && !some(r.sent, r.isAcked)))
+
+	result := strings.ToUpper(status)
+	switch {
+	case some(thresholds, func(t node) bool { return t.text("blame") == "target" || t.text("blame") == "client" }):
+		result = "FAIL"
+	case status != "valid":
+	case some(thresholds, func(t node) bool { return t.flag("open") }):
+		result = "INCONCLUSIVE"
+	default:
+		result = "PASS"
+	}
 	n.equal("result", result)
 }

@@ -83,7 +83,7 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 	}
 	if r.clock.HasStart() {
 		r.addShortage(out)
-		marks := o.recorder.TakeMarks()
+		marks := o.deliveries.takeMarks(o.recorder.TakeMarks(), r.clock.Elapsed())
 		r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that the stall delayed
 		out.Marks, r.heartbeat.Stalls = append(marks, r.heartbeat.Stalls...), nil
 	}
