@@ -18,14 +18,15 @@ var newClientGaps = map[string]string{results.GapClient: results.GapServer, resu
 // blame returns whose fault a refuted threshold is, if it is not the generator's.
 func (c *Case) blame(t workloads.Threshold) results.Party {
 	newClientGap, isKnown := c.Run.LongestGap(t.Fault, newClientGaps[t.Metric])
-	isOfDeliveries := t.Op == results.OpReceive || t.Op == results.OpDelivery || t.Def().Scope == results.OfPhase || t.Metric == "lag.max"
+	dependsOnHandlers := isOfDeliveries(t) || t.Def().Scope == results.OfPhase || t.Metric == "lag.max"
+	isLimited := func(g workloads.Consumer) bool { return c.handlersLimit(&g, t) }
 
 	switch {
 	case t.Metric == "resent", t.Metric == "copies":
 		return results.PartyClient
 	case isKnown && t.Holds(newClientGap):
 		return results.PartyClient
-	case isOfDeliveries && slices.ContainsFunc(c.Plan.Consumers, func(g workloads.Consumer) bool { return c.handlersLimit(&g, t) }):
+	case dependsOnHandlers && slices.ContainsFunc(c.Plan.Consumers, isLimited):
 		return results.PartyClient
 	}
 	return results.PartyTarget
@@ -39,38 +40,43 @@ func (c *Case) handlersLimit(g *workloads.Consumer, t workloads.Threshold) bool 
 
 	handlers := float64(max(1, g.Members) * max(1, g.Threads))
 	isBusyAt := func(perSecond float64) bool { return perSecond*g.Processing.Mean()/1e6 >= busyShare*handlers }
-	for p, o := range c.Run.Operations {
-		if o.Name != results.OpReceive || o.Group != GroupName(c.Plan, o.Name, g.Name) || !c.appliesTo(p.Name, t.Phase) {
-			continue
-		}
-		if isBusyAt(o.Rate) || (p.CatchUp != nil && isBusyAt(p.CatchUp.Rate)) {
-			return true
-		}
+	isBusy := func(o results.Operation) bool {
+		return o.Name == results.OpReceive && o.Group == GroupName(c.Plan, o.Name, g.Name) && isBusyAt(o.Rate)
 	}
-	return false
+
+	return slices.ContainsFunc(c.Run.Phases, func(p results.Phase) bool {
+		wasBusyCatchingUp := p.CatchUp != nil && isBusyAt(p.CatchUp.Rate)
+		return c.appliesTo(p.Name, t.Phase) && (wasBusyCatchingUp || slices.ContainsFunc(p.Operations, isBusy))
+	})
 }
 
-// survivesInterruption reports whether the rest of the run could not have undone the failure of a threshold.
-func survivesInterruption(t workloads.Threshold) bool {
+// survivesInterruption reports whether the rest of the run could not have undone the failure of a threshold. That is so
+// if value is a count which is already too high.
+func survivesInterruption(t workloads.Threshold, value float64) bool {
 	isCount := t.Def().Scope == results.OfLedger || t.Metric == results.MetricUnrecovered
-	return isCount && !t.Holds(math.Inf(1))
+	return isCount && value >= t.Value && !t.Holds(math.Inf(1))
 }
 
 // survivesDisturbance reports whether a threshold would have failed with a perfect generator too. value is the value with
 // which it has failed.
 func (r *review) survivesDisturbance(t workloads.Threshold, value float64) bool {
-	canSend := len(r.GeneratorFaults) == 0
 	switch {
 	case t.Metric == results.KindEarly:
 		return !slices.ContainsFunc(r.Generators, func(g Generator) bool { return g.ClockStep != 0 })
 	case slices.Contains(results.ViolationCounts, t.Metric):
 		return true
-	case t.Default, t.Metric == results.MetricUnrecovered: // the default check on errors accounts for late drops itself
-		return canSend
-	case t.Metric == "errorRate", t.Metric == "failed", t.Metric == "unknown", math.IsInf(value, 1):
-		return canSend && r.lateDrops() == 0
+	case len(r.GeneratorFaults) > 0:
+		return false
+	case t.Default: // the default check on errors accounts for late drops itself
+		return true
+	case t.Metric == results.MetricUnrecovered, t.Metric == "failed", t.Metric == "unknown":
+		return true
+	case t.Metric == "errorRate" && t.Window == 0:
+		return !t.Holds(value - float64(r.lateDrops())/float64(max(1, r.Sum(t).Planned)))
+	case t.Metric == "errorRate", t.Op != "" && math.IsInf(value, 1):
+		return r.lateDrops() == 0
 	case t.Unit == "us":
-		return canSend && !t.Holds(value-float64(r.longestDelay().Microseconds()))
+		return !t.Holds(value - float64(r.longestDelay().Microseconds()))
 	}
 	return false
 }

@@ -152,7 +152,7 @@ func (c *Case) value(t workloads.Threshold) (v float64, text i18n.Message, ok bo
 		v, ok = c.backlogValue(t)
 	case t.Fault != "":
 		v, ok = c.Run.LongestGap(t.Fault, t.Metric)
-	case t.Metric == "errorRate" && (t.Op == results.OpReceive || t.Op == results.OpDelivery):
+	case isMissingShare(t):
 		v, ok = c.Run.MissingShare(t.Op, t.Phase, GroupName(c.Plan, t.Op, t.Group))
 	default:
 		s := c.Sum(t)
@@ -236,8 +236,17 @@ func GroupName(plan *workloads.Plan, op, group string) string {
 
 // needsDelayTable reports whether t is about the time at which messages were due, by delay levels that the run could not read.
 func (c *Case) needsDelayTable(t workloads.Threshold) bool {
-	return c.Run.Profile.Unknown.DelayLevels && (t.Metric == results.KindEarly || t.Op == results.OpDelivery && t.Def().IsLatency())
+	isLateness := t.Op == results.OpDelivery && t.Def().IsLatency()
+	return c.Run.Profile.Unknown.DelayLevels && (t.Metric == results.KindEarly || isLateness)
 }
+
+// isOfDeliveries reports whether t is about an operation of the consumers.
+func isOfDeliveries(t workloads.Threshold) bool {
+	return t.Op == results.OpReceive || t.Op == results.OpDelivery
+}
+
+// isMissingShare reports whether t is about the share of the messages that were never received.
+func isMissingShare(t workloads.Threshold) bool { return t.Metric == "errorRate" && isOfDeliveries(t) }
 
 // evaluated returns the result of a threshold whose metric has the value v. actual describes that value.
 func evaluated(t workloads.Threshold, v float64, actual i18n.Message) evaluation {
@@ -305,7 +314,7 @@ func (s *Sum) Value(metric string) (v float64, ok bool) {
 func (s *Sum) Format(t workloads.Threshold, v float64) i18n.Message {
 	if math.IsInf(v, 1) {
 		share := i18n.Percent(float64(s.Failed) / float64(s.Samples()))
-		if t.Op == results.OpReceive || t.Op == results.OpDelivery {
+		if isOfDeliveries(t) {
 			return i18n.Coded("actual.neverReceived", "not received: %s of the messages", share)
 		}
 		return i18n.Coded("actual.errors", "n/a: %s of the messages had errors", share)

@@ -73,7 +73,8 @@ func (f *failingSends) add(from, to time.Duration, sends SendCount, isDuringFaul
 	}
 }
 
-func (c SendCount) mostFailed() bool { return 2*c.Failed > c.All }
+// mostFailed reports whether most sends have failed for another reason than a late generator.
+func (c SendCount) mostFailed() bool { return 2*(c.Failed-c.LateDrops) > c.All-c.LateDrops }
 
 // AddWindow evaluates a window that has ended, for the threshold with this index in the plan.
 func (j *Judge) AddWindow(threshold int, w *Window) { j.windows[threshold].evaluate(w) }
@@ -96,8 +97,7 @@ func (j *Judge) AddLedger(l results.Ledger) {
 // HasRunningValue reports whether SoFar needs the open window of a threshold. Missing deliveries, and the metrics that
 // are computed at the end, have no value before then.
 func HasRunningValue(t workloads.Threshold) bool {
-	missing := t.Metric == "errorRate" && (t.Op == results.OpReceive || t.Op == results.OpDelivery)
-	return t.Op != "" && !t.Default && !t.ServiceTime && !missing && !t.Def().Has(results.AtEnd)
+	return t.Op != "" && !t.Default && !isMissingShare(t) && !t.Def().Has(results.AtEnd)
 }
 
 // SoFar returns the workload's own thresholds with their values up to now, for display. It has no effect on the verdict.

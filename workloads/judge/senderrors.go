@@ -233,6 +233,9 @@ func (j *Judge) AddInterval(in Interval) {
 		h.lastError = max(h.lastError, s.LastError)
 	}
 
+	if j.plan.Drill { // an outage may have just ended, which is known only after the run
+		j.lastFaultEnd = j.now
+	}
 	for broker, own := range byBroker {
 		if broker == results.Unattributed { // errors without a broker end when any broker serves without them
 			own.all.All = own.all.Failed + total.succeeded()

@@ -156,6 +156,9 @@ func (r *review) judgeThresholds(disturbed bool) (all []results.Threshold, misse
 	if failed := r.Abort.Threshold; failed != nil { // it comes first, with the value that stopped the run
 		all = append(all, *failed)
 		all[0].Blame = results.PartyTarget
+		if len(r.GeneratorFaults) > 0 {
+			all[0].Blame = results.PartyGenerator
+		}
 	}
 
 	for i, t := range r.Plan.Thresholds {
@@ -165,6 +168,9 @@ func (r *review) judgeThresholds(disturbed bool) (all []results.Threshold, misse
 		}
 		if r.Abort.Threshold != nil && r.Abort.Threshold.Expression == t.Text {
 			all[0].Blame = r.blame(t)
+			if disturbed && !r.survivesDisturbance(t, e.value) {
+				all[0].Blame = results.PartyGenerator
+			}
 			continue
 		}
 
@@ -172,7 +178,7 @@ func (r *review) judgeThresholds(disturbed bool) (all []results.Threshold, misse
 		result.Default = t.Default
 		switch {
 		case result.State() != results.Refuted:
-		case r.wasStopped() && !survivesInterruption(t), disturbed && !r.survivesDisturbance(t, e.value):
+		case r.wasStopped() && !survivesInterruption(t, e.value), disturbed && !r.survivesDisturbance(t, e.value):
 			result = withoutProof(result)
 		case !e.generatorLag.IsZero():
 			result.Blame = results.PartyGenerator
@@ -198,6 +204,8 @@ func (r *review) evaluate(index int, t workloads.Threshold) evaluation {
 	switch {
 	case t.Metric == results.KindLost && whole.Open && !whole.inapplicable:
 		whole.Advice = r.adviseOnLoss(t.Group)
+	case t.Metric == "generator.lateness.p99":
+		whole.generatorLag = whole.Miss()
 	case t.Window > 0 && r.canUseWindows(t):
 		return r.judge.windows[index].result()
 	case t.Op != "":

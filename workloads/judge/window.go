@@ -123,8 +123,7 @@ func (c *Case) canUseWindows(t workloads.Threshold) bool {
 	}
 
 	v, _ := c.Sum(t).Value(t.Metric)
-	isOfDeliveries := t.Op == results.OpReceive || t.Op == results.OpDelivery
-	return !isOfDeliveries || !math.IsInf(v, 1)
+	return !isOfDeliveries(t) || !math.IsInf(v, 1)
 }
 
 // asWindow returns all phases of a threshold as one window.

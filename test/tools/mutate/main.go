@@ -21,12 +21,15 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -55,13 +58,13 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: mutate PACKAGE-DIRECTORY")
 		os.Exit(2)
 	}
-	if err := run(os.Args[1]); err != nil {
+	if err := run(os.Args[1], os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "mutate:", err)
 		os.Exit(1)
 	}
 }
 
-func run(packageDir string) error {
+func run(packageDir string, out io.Writer) error {
 	temp, err := os.MkdirTemp("", "mutate")
 	if err != nil {
 		return err
@@ -76,19 +79,46 @@ func run(packageDir string) error {
 		return fmt.Errorf("the tests fail without a mutation: %w\n%s", err, output)
 	}
 
-	survivors := 0
-	for _, m := range all {
-		if _, err := runTests(binary, packageDir, strconv.Itoa(m.id)); err == nil {
-			fmt.Printf("%s: no test fails if this is %t: %s\n", m.where, m.value, m.text)
-			survivors++
-		}
+	survivors, err := findSurvivors(binary, packageDir, all)
+	if err != nil {
+		return err
+	}
+	for _, m := range survivors {
+		fmt.Fprintf(out, "%s: no test fails if this is %t: %s\n", m.where, m.value, m.text)
 	}
 
-	fmt.Printf("%d conditions, %d without a test\n", len(all), survivors)
-	if survivors > 0 {
+	fmt.Fprintf(out, "%d conditions, %d without a test\n", len(all), len(survivors))
+	if len(survivors) > 0 {
 		return errors.New("add a test for each of these conditions, or remove the condition")
 	}
 	return nil
+}
+
+// findSurvivors runs the tests once for each mutation, on all CPUs, and returns the mutations with which they pass.
+func findSurvivors(binary, packageDir string, all []mutation) ([]mutation, error) {
+	outcomes := make([]error, len(all))
+	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
+	var running sync.WaitGroup
+	for i, m := range all {
+		slots <- struct{}{}
+		running.Go(func() {
+			_, outcomes[i] = runTests(binary, packageDir, strconv.Itoa(m.id))
+			<-slots
+		})
+	}
+	running.Wait()
+
+	var survivors []mutation
+	for i, err := range outcomes {
+		var failedTest *exec.ExitError
+		switch {
+		case err == nil:
+			survivors = append(survivors, all[i])
+		case !errors.As(err, &failedTest):
+			return nil, fmt.Errorf("starting the tests: %w", err)
+		}
+	}
+	return survivors, nil
 }
 
 func runTests(binary, packageDir, mutant string) ([]byte, error) {
@@ -97,7 +127,7 @@ func runTests(binary, packageDir, mutant string) ([]byte, error) {
 
 	tests := exec.CommandContext(ctx, binary, "-test.failfast")
 	tests.Dir = packageDir
-	tests.Env = append(os.Environ(), "MUTANT="+mutant)
+	tests.Env = append(os.Environ(), "MUTANT="+mutant, "GOMAXPROCS=1")
 	return tests.CombinedOutput()
 }
 

@@ -1,0 +1,158 @@
+package judge_test
+
+import (
+	"errors"
+	"testing"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+)
+
+const (
+	twoGroups   = "consumers: {billing: , audit: }\n"
+	noConsumers = "consumers:\n"
+	withDelay   = "producers: {shop: {delay: {level: 1}}}\n"
+	withRewind  = "phases: {load: {duration: 10s, arrivals: 200/s, events: [{at: 5s, rewind: {group: billing, back: 2s}}]}}\n"
+
+	isLost      = "refuted lost == 0: 50. Blame the target"
+	notConsumed = "unknown lost == 0: 0, but 50 not delivered. Advice: "
+	longerDrain = "give the drain phase more time"
+)
+
+func lose50(w *world)  { w.group("billing").Lost = 50 }
+func leave50(w *world) { w.group("billing").Left = 50 }
+
+func TestLoss(t *testing.T) {
+	tell(t, []story{
+		{name: "acknowledged messages are discarded", happens: lose50, want: fail, says: lines{isLost}},
+		{name: "messages have not arrived yet", happens: leave50, want: inconclusive, says: lines{notConsumed + longerDrain}},
+		{
+			name:    "some messages are lost, and others have not arrived",
+			happens: func(w *world) { lose50(w); leave50(w) },
+			want:    fail, says: lines{isLost},
+		}, {
+			name:    "messages are left as planned, and were read back",
+			happens: func(w *world) { leave50(w); w.group("billing").LeftAsPlanned = 50 },
+			want:    pass,
+		}, {
+			name:     "the threshold would hold even if all missing messages were lost",
+			workload: "thresholds: [{threshold: lost <= 50, replacesDefault: true}]",
+			happens:  leave50, want: pass,
+		}, {
+			name: "missing messages leave other counts proven", workload: "thresholds: [duplicated == 0]",
+			happens: func(w *world) { leave50(w); w.group("billing").NotReached = 5 },
+			want:    inconclusive, says: lines{notConsumed, "proven duplicated == 0: 0."},
+		}, {
+			name:     "only the broker can evaluate the filter of one group",
+			workload: twoGroups + "thresholds: [billing.lost == 0, audit.lost <= 1, duplicated == 0]",
+			happens:  func(w *world) { w.group("audit").Expected = -1 },
+			want:     inconclusive,
+			says: lines{
+				"unknown lost == 0: not known…Advice: let consumer group audit filter only", "unknown audit.lost <= 1: not known",
+				"proven billing.lost == 0", "proven duplicated == 0",
+			},
+		}, {
+			name: "one group has other members, and the other is slow", workload: twoGroups + "thresholds: [audit.lost == 0]",
+			happens: func(w *world) { leave50(w); w.Groups[0].Shared = true; w.group("audit").Left = 7 },
+			want:    inconclusive,
+			says:    lines{"unknown lost == 0…stop the other members of consumer group billing", "unknown audit.lost == 0…" + longerDrain},
+		}, {
+			name: "the group with other members has received everything", workload: twoGroups,
+			happens: func(w *world) { leave50(w); w.Groups[1].Shared = true },
+			want:    inconclusive, says: lines{notConsumed + longerDrain},
+		}, {
+			name:    "the messages may be in the dead letter queue",
+			happens: func(w *world) { leave50(w); w.Groups[0].DeadLettersUnread = true },
+			want:    inconclusive, says: lines{notConsumed + "use an account that may read the dead letter queue"},
+		}, {
+			name:    "the read-back fails",
+			happens: func(w *world) { leave50(w); w.ReadBackErr = errors.New("timeout") },
+			want:    inconclusive, says: lines{notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout"},
+		}, {
+			name:    "retention has deleted messages",
+			happens: func(w *world) { leave50(w); w.Expired = true },
+			want:    inconclusive, says: lines{notConsumed + "let the brokers keep the messages"},
+		}, {
+			name:    "the consumers' requests keep failing",
+			happens: func(w *world) { leave50(w); w.ClientErrors = failingRequests(driver.OpPull, 3, 10, false) },
+			want:    inconclusive, says: lines{notConsumed + "remove the cause…(pull) keep failing", "failed client requests (pull)"},
+		}, {
+			name:    "the run may not read back",
+			happens: func(w *world) { leave50(w); w.CannotRead = true },
+			want:    inconclusive, says: lines{notConsumed + "let the run read its messages back"},
+		}, {
+			name:    "the run may not read back, but messages were still arriving",
+			happens: func(w *world) { leave50(w); w.CannotRead = true; w.Receiving = true },
+			want:    inconclusive, says: lines{notConsumed + longerDrain},
+		}, {
+			name:    "messages without a subscriber were not read back",
+			happens: func(w *world) { w.Run.Ledger.Unchecked = 50; w.Receiving = true },
+			want:    inconclusive, says: lines{notConsumed + "add a consumer group"},
+		},
+		{name: "a run without consumers reads back", workload: noConsumers, want: pass, says: lines{"proven lost == 0"}},
+		{
+			name: "a run without consumers finds messages missing", workload: noConsumers,
+			happens: func(w *world) { w.Run.Ledger.LostUnsubscribed = 50 },
+			want:    fail, says: lines{isLost},
+		}, {
+			name: "a run without consumers may not read", workload: noConsumers,
+			happens: func(w *world) { w.CannotRead = true; w.Run.Ledger.Unchecked = 2000 },
+			want:    pass, says: lines{"for sends only"}, omits: "lost == 0",
+		},
+	})
+}
+
+func TestOtherAnomalies(t *testing.T) {
+	compareOffsets := func(n int64) func(*world) {
+		return func(w *world) {
+			w.Run.Ledger.OffsetMismatches = new(int64(0))
+			w.Run.Ledger.OffsetsCompared = n
+		}
+	}
+	tell(t, []story{
+		{
+			name:    "a body is altered",
+			happens: func(w *world) { w.Run.Ledger.Corrupt = 1 },
+			want:    fail, says: lines{"refuted corrupt == 0: 1. Blame the target"},
+		}, {
+			name:    "two messages have the same offset",
+			happens: func(w *world) { w.Run.Ledger.OffsetConflicts = new(int64(1)) },
+			want:    fail, says: lines{"refuted offsetConflicts == 0: 1. Blame the target", "consistency check failed"},
+		},
+		{name: "all offsets are compared", happens: compareOffsets(2000), want: pass, says: lines{"proven offsetMismatches == 0: 0."}},
+		{name: "some offsets are compared", happens: compareOffsets(500), want: pass, says: lines{"0 in 500 of 2,000 deliveries"}},
+		{
+			name: "the client resends messages", workload: "thresholds: [resent == 0, copies == 0]",
+			happens: func(w *world) { w.Run.Ledger.Resent = 3; w.group("billing").Copies = 2 },
+			want:    fail, says: lines{"refuted resent == 0: 3. Blame the client", "refuted copies == 0: 2. Blame the client"},
+		}, {
+			name: "a rewind is replayed", workload: withRewind + "thresholds: [notReplayed == 0]",
+			happens: func(w *world) { w.group("billing").Replayed = 400; w.Run.Events = []results.Event{{Group: "billing"}} },
+			want:    pass, says: lines{"proven events.failed == 0: 0."},
+		}, {
+			name: "the run ends during the replay", workload: withRewind + "thresholds: [notReplayed == 0]",
+			happens: func(w *world) { w.group("billing").NotReached = 40 },
+			want:    inconclusive, says: lines{"unknown notReplayed == 0: 0, but 40 had not been replayed…" + longerDrain},
+		}, {
+			name: "the target rejects a rewind", workload: withRewind,
+			happens: func(w *world) {
+				w.Run.Events = []results.Event{{What: "rewind", Group: "billing", Failed: true, Result: "NO_PERMISSION"}}
+			},
+			want: fail, says: lines{`refuted events.failed == 0: 1; event "rewind" on billing…NO_PERMISSION. Blame the target`},
+		}, {
+			name: "delayed messages are punctual", workload: withDelay + "thresholds: [delivery.p99 <= 1s]",
+			happens: func(w *world) { w.delayed = true },
+			want:    pass, says: lines{"proven early == 0"},
+		}, {
+			name:     "the delay table is unknown",
+			workload: withDelay + "thresholds: [early == 0, delivery.p99 <= 1s, delivery.count > 0, send.p99 <= 1s]",
+			happens:  func(w *world) { w.delayed = true; w.Run.Profile.Unknown.DelayLevels = true },
+			want:     inconclusive,
+			says:     lines{"unknown early == 0…give the table", "unknown delivery.p99…give the table", "delays were not checked"},
+		}, {
+			name: "dead letters cannot be counted without admin rights", workload: "thresholds: [dead == 0]",
+			happens: func(w *world) { w.Run.Profile.ClientOnly = true },
+			want:    inconclusive, says: lines{"unknown dead == 0…Advice: use an account with admin rights"}, omits: "disappeared",
+		},
+	})
+}

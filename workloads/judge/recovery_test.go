@@ -1,0 +1,311 @@
+package judge_test
+
+import (
+	"errors"
+	"testing"
+
+	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/judge"
+)
+
+const (
+	tooManyErrors = "refuted send.errorRate <= 1%…Blame the target"
+	brokerAIsDown = "refuted outage.unrecovered == 0: 1; not serving at the end: broker-a. Blame the target"
+	targetIsDown  = "refuted outage.unrecovered == 0: 1; not serving at the end: the target. Blame the target"
+	brokerAUnseen = "unknown outage.unrecovered == 0: not known whether broker-a served at the end. Advice: let the run go on"
+
+	twoPhases    = "phases: {calm: {duration: 5s, arrivals: 200/s}, rush: {duration: 5s, arrivals: 200/s}}\n"
+	withWarmup   = "phases: {warm-up: {duration: 5s, arrivals: 200/s}, load: {duration: 5s, arrivals: 200/s}}\n"
+	consumerOnly = "topics: {orders: }\nproducers:\nphases: {drain: {duration: 10s}}\n"
+)
+
+// killA plans a fault of broker-a, which rejects every send meanwhile.
+func killA(w *world, from, to int) {
+	w.fault(brokerA, from, to)
+	w.reject(brokerA, from, to, 100)
+}
+
+func TestErrors(t *testing.T) {
+	tell(t, []story{
+		{
+			name: "a healthy run",
+			want: pass, omits: "a probe was sent",
+			says: lines{"proven send.count > 0", "proven send.errorRate <= 1%: 0…%.", "proven lost == 0", "has unrecovered []"},
+		}, {
+			name:    "1% of the sends fail",
+			happens: func(w *world) { w.reject("", 0, theEnd, 1) },
+			want:    pass, omits: "not counting",
+		}, {
+			name:    "2% of the sends fail",
+			happens: func(w *world) { w.reject("", 0, theEnd, 2) },
+			want:    fail, says: lines{tooManyErrors},
+		}, {
+			name:    "nothing gets through",
+			happens: func(w *world) { w.reject("", 0, theEnd, 100) },
+			want:    fail, says: lines{tooManyErrors, "refuted send.count > 0…target"}, omits: "lost == 0",
+		}, {
+			name: "sends fail in the warm-up", workload: withWarmup,
+			happens: func(w *world) { w.reject("", 0, 5, 50) },
+			want:    pass,
+		}, {
+			name: "a looser threshold leaves the default in force", workload: "thresholds: [send.errorRate <= 20%]",
+			happens: func(w *world) { w.reject("", 0, theEnd, 10) },
+			want:    fail, says: lines{tooManyErrors, "proven send.errorRate <= 20%"},
+		}, {
+			name:     "the default is loosened for the phase with the errors",
+			workload: twoPhases + "thresholds: [{threshold: rush.send.errorRate <= 20%, replacesDefault: true}]",
+			happens:  func(w *world) { w.reject("", 5, theEnd, 10) },
+			want:     pass,
+		}, {
+			name:     "the default is loosened for another phase",
+			workload: twoPhases + "thresholds: [{threshold: rush.send.errorRate <= 20%, replacesDefault: true}]",
+			happens:  func(w *world) { w.reject("", 0, 5, 10) },
+			want:     fail, says: lines{tooManyErrors},
+		}, {
+			name:     "the default is loosened for each broker, and has nothing left to check",
+			workload: "thresholds: [{threshold: send@broker-a.errorRate <= 20%, replacesDefault: true}]",
+			happens:  func(w *world) { w.brokers = []string{brokerA} },
+			want:     pass, omits: "send.errorRate <= 1%",
+		}, {
+			name: "a stopped broker makes a punctual generator drop messages",
+			happens: func(w *world) {
+				w.brokers = append(w.brokers, noBroker)
+				w.silence("", 2, 7)
+				w.change(noBroker, 2, 7, func(b *batch) { b.SendCount = judge.SendCount{All: 200, Failed: 200} })
+			},
+			want: fail, says: lines{tooManyErrors},
+		},
+	})
+}
+
+func TestPlannedFaults(t *testing.T) {
+	tell(t, []story{
+		{
+			name:    "the broker recovers two seconds after its fault",
+			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, 6, 100) },
+			want:    pass, says: lines{"proven send.errorRate <= 1%…not counting the errors during faults (400)"}, omits: "a probe was sent",
+		}, {
+			name: "the user's own threshold counts the errors of a fault", workload: "thresholds: [send.errorRate <= 5%]",
+			happens: func(w *world) { killA(w, 2, 4) },
+			want:    fail, says: lines{"refuted send.errorRate <= 5%: 10…target"},
+		}, {
+			name:    "the broker never recovers, and further faults overlap",
+			happens: func(w *world) { killA(w, 1, 4); killA(w, 3, 7); w.fault(noBroker, 6, 9); w.staysDown(brokerA, 1) },
+			want:    fail, says: lines{brokerAIsDown, tooManyErrors},
+		}, {
+			name:    "the other broker has errors during the fault",
+			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerB, 2, 4, 50) },
+			want:    fail, says: lines{tooManyErrors},
+		}, {
+			name:    "a fault of the name server may affect any broker",
+			happens: func(w *world) { w.fault(noBroker, 2, 4); w.reject("", 2, 4, 50) },
+			want:    pass,
+		}, {
+			name:    "there are errors before the fault",
+			happens: func(w *world) { w.reject(brokerA, 1, 2, 50); killA(w, 2, 4) },
+			want:    fail, says: lines{tooManyErrors},
+		}, {
+			name:    "there are errors after the recovery",
+			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 5, 6, 50) },
+			want:    fail, says: lines{tooManyErrors},
+		}, {
+			name:    "there are errors long after a fault that caused none",
+			happens: func(w *world) { w.fault(brokerA, 2, 4); w.reject(brokerA, 7, 8, 50) },
+			want:    fail, says: lines{tooManyErrors},
+		}, {
+			name:    "the errors of a fault begin only when it is over",
+			happens: func(w *world) { w.fault(brokerA, 2, 4); w.reject(brokerA, 4, 6, 100) },
+			want:    pass,
+		}, {
+			name:    "a few successes are no recovery",
+			happens: func(w *world) { w.perSecond = 10; killA(w, 2, 4); w.reject(brokerA, 5, 7, 100) },
+			want:    pass,
+		}, {
+			name:    "sends from the time of the fault time out after the recovery",
+			happens: func(w *world) { killA(w, 2, 4); w.timeOut(brokerA, 6, 7, 50) },
+			want:    pass,
+		}, {
+			name:    "sends time out later than the fault can explain",
+			happens: func(w *world) { killA(w, 2, 4); w.timeOut(brokerA, 7, 8, 50) },
+			want:    fail, says: lines{tooManyErrors},
+		}, {
+			name:    "the client cannot name the broker of the errors during the fault",
+			happens: func(w *world) { w.fault(brokerA, 2, 4); failWithoutBroker(w, 2, 5) },
+			want:    pass, omits: "a probe was sent",
+		}, {
+			name:    "errors without a broker come back after the recovery",
+			happens: func(w *world) { w.fault(brokerA, 2, 4); failWithoutBroker(w, 2, 4); failWithoutBroker(w, 7, 8) },
+			want:    fail, says: lines{tooManyErrors},
+		}, {
+			name:    "the plan leaves the broker down",
+			happens: func(w *world) { w.fault(brokerA, 5, theEnd); w.staysDown(brokerA, 5) },
+			want:    pass,
+		}, {
+			name:    "the client keeps a stale route, but a new producer is served",
+			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, theEnd, 100) },
+			want:    pass, says: lines{"a probe was sent"},
+		}, {
+			name:    "errors go on after the fault, but a new producer has none",
+			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, theEnd, 30) },
+			want:    inconclusive, says: lines{"unknown send.errorRate <= 1%…Advice: let the load go on for longer"},
+		}, {
+			name: "errors go on after the fault, for a new producer too",
+			happens: func(w *world) {
+				killA(w, 2, 4)
+				w.reject(brokerA, 4, theEnd, 30)
+				w.probe[brokerA] = judge.SendCount{All: 50, Failed: 15}
+			},
+			want: fail, says: lines{tooManyErrors},
+		}, {
+			name:    "errors go on after the fault, and the run may not probe",
+			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, theEnd, 30); w.probe = nil },
+			want:    fail, says: lines{tooManyErrors},
+		}, {
+			name: "the fault could not be injected",
+			happens: func(w *world) {
+				w.Run.Events = []results.Event{{What: "freeze"}, {What: "kill", Target: brokerA, Failed: true, Result: "no such node"}}
+			},
+			want: invalid, says: lines{`event "kill" on broker-a…failed: no such node`},
+		},
+	})
+}
+
+func failWithoutBroker(w *world, from, to int) {
+	w.brokers = []string{brokerA, brokerB, noBroker}
+	w.change(noBroker, from, to, func(b *batch) { b.SendCount = judge.SendCount{All: 50, Failed: 50} })
+}
+
+func TestDrills(t *testing.T) {
+	outage := func(w *world) {
+		w.outage(results.Producers, brokerA, 2, 4)
+		w.reject(brokerA, 2, 4, 100)
+	}
+	tell(t, []story{
+		{name: "an outage in a drill", workload: "drill: true", happens: outage, want: pass},
+		{name: "the same outage in another run", happens: outage, want: fail, says: lines{tooManyErrors}},
+		{
+			name: "an outage for consumers excuses no send", workload: "drill: true",
+			happens: func(w *world) { w.outage(results.Consumers, brokerA, 2, 4); w.reject(brokerA, 2, 4, 50) },
+			want:    fail, says: lines{tooManyErrors},
+		}, {
+			name: "there are errors long after a stall that caused none", workload: "drill: true",
+			happens: func(w *world) { w.outage(results.Producers, brokerA, 2, 4); w.reject(brokerA, 7, 8, 50) },
+			want:    fail, says: lines{tooManyErrors},
+		}, {
+			name: "the outage never ends", workload: "drill: true",
+			happens: func(w *world) {
+				w.outage(results.Producers, brokerA, 2, theEnd)
+				w.staysDown(brokerA, 2)
+				w.probe = nil
+			},
+			want: fail, says: lines{brokerAIsDown},
+		},
+	})
+}
+
+// failingRequests returns the errors of one kind of request, in the seconds from `from` to `to`.
+func failingRequests(op driver.Op, from, to int, isPermanent bool) []judge.ClientError {
+	return []judge.ClientError{{
+		Op: op, Count: 7, Reason: i18n.Plain("NO_PERMISSION"), Permanent: isPermanent, Since: at(from), Last: at(to), Until: at(to + 1),
+	}}
+}
+
+func TestServingAtTheEnd(t *testing.T) {
+	const pullErrors = "failed client requests (pull): 7"
+	lastSendFails := func(w *world) {
+		w.change(brokerA, 9, theEnd, func(b *batch) { b.SendCount = judge.SendCount{All: 1, Failed: 1} })
+	}
+	tell(t, []story{
+		{name: "the last send fails, but a new producer is served", happens: lastSendFails, want: pass, says: lines{"a probe was sent"}},
+		{
+			name:    "the broker fails in the last moment",
+			happens: func(w *world) { lastSendFails(w); w.staysDown(brokerA, 9) },
+			want:    fail, says: lines{brokerAIsDown},
+		}, {
+			name: "the last send fails, the run may not probe, and no lasting outage is this broker's for producers",
+			happens: func(w *world) {
+				lastSendFails(w)
+				w.probe = nil
+				w.outage(results.Producers, brokerA, 2, 3)
+				w.outage(results.Producers, brokerB, 2, theEnd)
+				w.outage(results.Consumers, brokerA, 2, theEnd)
+			},
+			want: inconclusive, says: lines{brokerAUnseen}, omits: "has unrecovered",
+		}, {
+			name:    "one node has died, and another is in doubt",
+			happens: func(w *world) { lastSendFails(w); w.probe = nil; w.End.Down = []string{"namesrv-1"} },
+			want:    fail, says: lines{"not serving at the end: namesrv-1. Blame the target", "has unrecovered [namesrv-1]"},
+		}, {
+			name:    "the broker gets no send after its fault",
+			happens: func(w *world) { w.fault(brokerA, 2, 4); w.silence(brokerA, 2, theEnd); w.staysDown(brokerA, 2) },
+			want:    fail, says: lines{brokerAIsDown},
+		}, {
+			name:    "a fault that lasts casts no doubt on the other broker",
+			happens: func(w *world) { w.fault(brokerB, 2, theEnd); w.probe = nil },
+			want:    pass,
+		}, {
+			name:    "the broker leaves the route without an error",
+			happens: func(w *world) { w.End.Unrouted = []string{brokerA}; delete(w.probe, brokerA) },
+			want:    fail, says: lines{brokerAIsDown},
+		}, {
+			name:    "the broker stops responding during the drain",
+			happens: func(w *world) { w.End.Unreachable = true; delete(w.probe, brokerA) },
+			want:    fail, says: lines{brokerAIsDown},
+		}, {
+			name:    "the driver names no broker, and the target stays down",
+			happens: func(w *world) { w.brokers = []string{noBroker}; w.staysDown(noBroker, 5) },
+			want:    fail, says: lines{targetIsDown, tooManyErrors},
+		}, {
+			name:    "consumers wait until the end, and a new reader fails too",
+			happens: func(w *world) { w.outage(results.Consumers, brokerA, 5, theEnd); w.ReadBackErr = errors.New("timeout") },
+			want:    fail, says: lines{brokerAIsDown, "the check for missing messages failed: timeout"},
+		}, {
+			name: "the read-back fails, but consumers wait only for the broker that the plan leaves down",
+			happens: func(w *world) {
+				w.fault(brokerA, 5, theEnd)
+				w.outage(results.Consumers, brokerA, 5, theEnd)
+				w.outage(results.Consumers, brokerB, 2, 3)
+				w.outage(results.Producers, brokerB, 2, theEnd)
+				w.ReadBackErr = errors.New("timeout")
+			},
+			want: pass, says: lines{"the check for missing messages failed"},
+		}, {
+			name: "consumers wait until the end of a run without producers", workload: consumerOnly,
+			happens: func(w *world) { w.backlog = 100; w.outage(results.Consumers, brokerA, 5, theEnd) },
+			want:    inconclusive, says: lines{brokerAUnseen, "100 of the 100 messages were not sent by rmqbench"},
+		}, {
+			name:    "the target rejects the consumers until the end",
+			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpPull, 3, 10, true) },
+			want:    fail, says: lines{targetIsDown, pullErrors},
+		}, {
+			name: "a broker is down, and so the consumers are rejected",
+			happens: func(w *world) {
+				w.End.Down = []string{brokerA}
+				w.ClientErrors = failingRequests(driver.OpPull, 3, 10, true)
+			},
+			want: fail, says: lines{brokerAIsDown, pullErrors},
+		}, {
+			name:    "the target rejects the consumers for a while",
+			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpPull, 3, 6, true) },
+			want:    pass, says: lines{pullErrors},
+		}, {
+			name:    "the target rejects the consumers in the last moment",
+			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpPull, 9, 10, true) },
+			want:    pass, says: lines{pullErrors},
+		}, {
+			name:    "a restarted broker does not know the group yet",
+			happens: func(w *world) { killA(w, 3, 5); w.ClientErrors = failingRequests(driver.OpPull, 5, 10, true) },
+			want:    pass,
+		}, {
+			name:    "pulls time out now and then",
+			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpPull, 3, 10, false) },
+			want:    pass,
+		}, {
+			name:    "rebalancing fails until the end",
+			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpMembership, 3, 10, true) },
+			want:    pass,
+		},
+	})
+}
