@@ -67,13 +67,11 @@ func (r *review) survivesDisturbance(t workloads.Threshold, value float64) bool 
 		return true
 	case len(r.GeneratorFaults) > 0:
 		return false
-	case t.Default: // the default check on errors accounts for late drops itself
-		return true
 	case t.Metric == results.MetricUnrecovered, t.Metric == "failed", t.Metric == "unknown":
 		return true
 	case t.Metric == "errorRate" && t.Window == 0:
 		return !t.Holds(value - float64(r.lateDrops())/float64(max(1, r.Sum(t).Planned)))
-	case t.Metric == "errorRate", t.Op != "" && math.IsInf(value, 1):
+	case t.Default, t.Metric == "errorRate", t.Op != "" && math.IsInf(value, 1):
 		return r.lateDrops() == 0
 	case t.Unit == "us":
 		return !t.Holds(value - float64(r.longestDelay().Microseconds()))

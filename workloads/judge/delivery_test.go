@@ -52,10 +52,15 @@ func TestLoss(t *testing.T) {
 				"proven billing.lost == 0", "proven duplicated == 0",
 			},
 		}, {
-			name: "one group has other members, and the other is slow", workload: twoGroups + "thresholds: [audit.lost == 0]",
-			happens: func(w *world) { leave50(w); w.Groups[0].Shared = true; w.group("audit").Left = 7 },
-			want:    inconclusive,
-			says:    lines{"unknown lost == 0…stop the other members of consumer group billing", "unknown audit.lost == 0…" + longerDrain},
+			name:     "one group has other members, and the other is slow",
+			workload: twoGroups + "thresholds: [audit.lost == 0, billing.lost == 0]",
+			happens:  func(w *world) { leave50(w); w.Groups[0].Shared = true; w.group("audit").Left = 7 },
+			want:     inconclusive,
+			says: lines{
+				"unknown lost == 0…stop the other members of consumer group billing",
+				"unknown billing.lost == 0…stop the other members",
+				"unknown audit.lost == 0…" + longerDrain,
+			},
 		}, {
 			name: "the group with other members has received everything", workload: twoGroups,
 			happens: func(w *world) { leave50(w); w.Groups[1].Shared = true },
@@ -65,9 +70,17 @@ func TestLoss(t *testing.T) {
 			happens: func(w *world) { leave50(w); w.Groups[0].DeadLettersUnread = true },
 			want:    inconclusive, says: lines{notConsumed + "use an account that may read the dead letter queue"},
 		}, {
+			name: "nothing was acknowledged, so nothing could be lost", workload: "thresholds: [lost == 0]",
+			happens: func(w *world) { w.reject("", 0, theEnd, 100) },
+			want:    fail,
+			says: lines{
+				tooManyErrors, "refuted send.count > 0", "unknown lost == 0: not measured. Advice: remove the threshold",
+			},
+		}, {
 			name:    "the read-back fails",
 			happens: func(w *world) { leave50(w); w.ReadBackErr = errors.New("timeout") },
-			want:    inconclusive, says: lines{notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout"},
+			want:    inconclusive,
+			says:    lines{notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout"},
 		}, {
 			name:    "retention has deleted messages",
 			happens: func(w *world) { leave50(w); w.Expired = true },
@@ -75,7 +88,8 @@ func TestLoss(t *testing.T) {
 		}, {
 			name:    "the consumers' requests keep failing",
 			happens: func(w *world) { leave50(w); w.ClientErrors = failingRequests(driver.OpPull, 3, 10, false) },
-			want:    inconclusive, says: lines{notConsumed + "remove the cause…(pull) keep failing", "failed client requests (pull)"},
+			want:    inconclusive,
+			says:    lines{notConsumed + "remove the cause…(pull) keep failing", "failed client requests (pull)"},
 		}, {
 			name:    "the run may not read back",
 			happens: func(w *world) { leave50(w); w.CannotRead = true },
@@ -119,8 +133,14 @@ func TestOtherAnomalies(t *testing.T) {
 			happens: func(w *world) { w.Run.Ledger.OffsetConflicts = new(int64(1)) },
 			want:    fail, says: lines{"refuted offsetConflicts == 0: 1. Blame the target", "consistency check failed"},
 		},
-		{name: "all offsets are compared", happens: compareOffsets(2000), want: pass, says: lines{"proven offsetMismatches == 0: 0."}},
-		{name: "some offsets are compared", happens: compareOffsets(500), want: pass, says: lines{"0 in 500 of 2,000 deliveries"}},
+		{
+			name: "all offsets are compared", happens: compareOffsets(2000), want: pass,
+			says: lines{"proven offsetMismatches == 0: 0."},
+		},
+		{
+			name: "some offsets are compared", happens: compareOffsets(500), want: pass,
+			says: lines{"0 in 500 of 2,000 deliveries"},
+		},
 		{
 			name: "the client resends messages", workload: "thresholds: [resent == 0, copies == 0]",
 			happens: func(w *world) { w.Run.Ledger.Resent = 3; w.group("billing").Copies = 2 },
@@ -145,14 +165,17 @@ func TestOtherAnomalies(t *testing.T) {
 			want:    pass, says: lines{"proven early == 0"},
 		}, {
 			name:     "the delay table is unknown",
-			workload: withDelay + "thresholds: [early == 0, delivery.p99 <= 1s, delivery.count > 0, send.p99 <= 1s]",
+			workload: withDelay + "thresholds: [early == 0, delivery.p99 <= 1s per 5s, delivery.count > 0, send.p99 <= 1s]",
 			happens:  func(w *world) { w.delayed = true; w.Run.Profile.Unknown.DelayLevels = true },
 			want:     inconclusive,
-			says:     lines{"unknown early == 0…give the table", "unknown delivery.p99…give the table", "delays were not checked"},
+			says: lines{
+				"unknown early == 0…give the table", "unknown delivery.p99…give the table", "delays were not checked",
+			},
 		}, {
 			name: "dead letters cannot be counted without admin rights", workload: "thresholds: [dead == 0]",
 			happens: func(w *world) { w.Run.Profile.ClientOnly = true },
-			want:    inconclusive, says: lines{"unknown dead == 0…Advice: use an account with admin rights"}, omits: "disappeared",
+			want:    inconclusive, says: lines{"unknown dead == 0…Advice: use an account with admin rights"},
+			omits: "disappeared",
 		},
 	})
 }

@@ -57,7 +57,8 @@ func TestDisturbedGenerator(t *testing.T) {
 		}, {
 			name:    "a late official client has a lighter alternative",
 			happens: func(w *world) { beLate(w); pauseForGC(w); steal(0.3, 0.3)(w); w.Driver = "client-go" },
-			want:    invalid, says: lines{wasLate + "…--driver wire", wasPaused + "…--driver wire", phaseIsLate, stolen}, omits: stolen + "…--driver",
+			want:    invalid, says: lines{wasLate + "…--driver wire", wasPaused + "…--driver wire", phaseIsLate, stolen},
+			omits: stolen + "…--driver",
 		}, {
 			name: "two of three generators are late",
 			happens: func(w *world) {
@@ -71,6 +72,10 @@ func TestDisturbedGenerator(t *testing.T) {
 			happens: func(w *world) { w.dropLate(3, 4, 50) },
 			want:    invalid, says: lines{"100 of 2000 messages (5.00%) " + droppedLate},
 		}, {
+			name:    "the generator drops every message",
+			happens: func(w *world) { w.dropLate(0, theEnd, 100) },
+			want:    invalid, says: lines{droppedLate},
+		}, {
 			name:    "the generator runs out of files, and its sends fail",
 			happens: func(w *world) { runOutOfFiles(w); w.staysDown(brokerA, 3) },
 			want:    invalid, says: lines{outOfFiles},
@@ -83,10 +88,19 @@ func TestDisturbedGenerator(t *testing.T) {
 			happens: func(w *world) { w.Run.Ledger.Sent = 1 },
 			want:    invalid, says: lines{"2001 sent messages, but 2000 outcomes…a defect of rmqbench"},
 		},
-		{name: "garbage collection pauses the generator", happens: pauseForGC, want: invalid, says: lines{wasPaused}, omits: "on generator"},
-		{name: "pauses are expected at full speed", workload: flatOut, happens: pauseForGC, want: pass, says: lines{wasPaused, isFlatOut}},
+		{
+			name: "garbage collection pauses the generator", happens: pauseForGC, want: invalid, says: lines{wasPaused},
+			omits: "on generator",
+		},
+		{
+			name: "pauses are expected at full speed", workload: flatOut, happens: pauseForGC, want: pass,
+			says: lines{wasPaused, isFlatOut},
+		},
 		{name: "the CPUs are busy once", happens: saturate(1), want: pass},
-		{name: "the CPUs are often busy", happens: saturate(2), want: pass, says: lines{"all CPUs were busy in 2 of 10 intervals"}},
+		{
+			name: "the CPUs are often busy", happens: saturate(2), want: pass,
+			says: lines{"all CPUs were busy in 2 of 10 intervals"},
+		},
 		{name: "some CPU time is stolen", happens: steal(0.05, 0.05), want: pass, says: lines{stolen}},
 		{name: "CPU time is stolen in a burst", happens: steal(0.01, 0.25), want: pass, says: lines{stolen}},
 		{name: "much CPU time is stolen", happens: steal(0.25, 0.25), want: invalid, says: lines{stolen}},
@@ -100,7 +114,8 @@ func TestDisturbedGenerator(t *testing.T) {
 		}, {
 			name: "the user limits the generator's lateness", workload: "thresholds: [generator.lateness.p99 <= 1ms]",
 			happens: func(w *world) { w.lateGenerator(0, theEnd, 5*ms) },
-			want:    invalid, says: lines{"refuted generator.lateness.p99…Blame the generator", "generator.lateness.p99 <= 1ms (it was 5"},
+			want:    invalid,
+			says:    lines{"refuted generator.lateness.p99…Blame the generator", "generator.lateness.p99 <= 1ms (it was 5"},
 		},
 	})
 }
@@ -114,9 +129,13 @@ func TestBrieflyLateGenerator(t *testing.T) {
 	}
 	tell(t, []story{
 		{
-			name: "only the lateness misses the limit", workload: "thresholds: [shop.send.max <= 15ms, send@broker-a.max <= 15ms]",
-			happens: func(w *world) { lateAt(w, 3, 20*ms) },
-			want:    invalid, says: lines{"refuted shop.send.max…Blame the generator", "refuted send@broker-a.max…Blame the generator", onlyLate},
+			name:     "only the lateness misses the limit",
+			workload: "thresholds: [shop.send.max <= 15ms, send@broker-a.max <= 15ms]",
+			happens:  func(w *world) { lateAt(w, 3, 20*ms) },
+			want:     invalid,
+			says: lines{
+				"refuted shop.send.max…Blame the generator", "refuted send@broker-a.max…Blame the generator", onlyLate,
+			},
 		}, {
 			name: "the lateness is within its limit", workload: "thresholds: [send.max <= 5ms]",
 			happens: func(w *world) { lateAt(w, 3, 8*ms) },
@@ -151,6 +170,9 @@ func TestInvalidRunHidesNoFailure(t *testing.T) {
 			name: "messages are early", workload: withDelay,
 			happens: func(w *world) { pauseForGC(w); w.Run.Ledger.Early = 5 },
 			want:    fail, says: lines{wasPaused, "refuted early == 0"},
+		}, {
+			name: "a run without producers receives nothing", workload: consumerOnly, happens: pauseForGC,
+			want: fail, says: lines{wasPaused, "refuted receive.count > 0"},
 		}, {
 			name: "a broker stays down", workload: "thresholds: [outage.unrecovered == 0]",
 			happens: func(w *world) { pauseForGC(w); w.staysDown(brokerA, 3) },

@@ -101,7 +101,7 @@ func (c *Case) findObstacle(t workloads.Threshold) (e evaluation, ok bool) {
 // withoutValue returns the result of a threshold whose metric has no value.
 func (c *Case) withoutValue(t workloads.Threshold) evaluation {
 	q, isPercentile := results.Percentile(t.Metric)
-	if !isPercentile || t.Op == "" {
+	if !isPercentile {
 		return nothingToCheck(t)
 	}
 

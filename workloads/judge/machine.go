@@ -49,12 +49,11 @@ func (r *review) disturbances(g *Generator, invalidating bool) (out []i18n.Messa
 		}
 	}
 	limit, cpu := r.Plan.Limits.LatenessP99, &g.Interference.CPU
-	late := !tooLate(g.Lateness, limit).IsZero()
 	add(steppedClock(g.ClockStep), true)
 	// With `arrivals: max`, pauses are to be expected. In the other phases they show as lateness.
 	add(gcPauseReason(g.Interference.GC, g.Interference.Span, limit), !slices.ContainsFunc(r.Plan.Phases, saturatesTarget))
-	add(saturationReason(cpu), late)
-	add(stealReason(cpu), late || cpu.StealShare() >= stealInvalidShare && limit < untimedLateness)
+	add(saturationReason(cpu), false)
+	add(stealReason(cpu), cpu.StealShare() >= stealInvalidShare && limit < untimedLateness)
 	return out
 }
 

@@ -12,7 +12,8 @@ func TestNotes(t *testing.T) {
 	const (
 		closedLoop = "phase load is a closed loop"
 		oneWay     = "2,000 messages were sent one-way"
-		byCount    = "phases: {load: {messages: 2000, duration: 10s, arrivals: {closedLoop: {concurrency: 4}}, events: [{at: 8s, members: {billing: 2}}]}}\n"
+		byCount    = "phases: {load: {messages: 2000, duration: 10s, arrivals: {closedLoop: {concurrency: 4}}, events: " +
+			"[{at: 8s, members: {billing: 2}}]}}\n"
 	)
 	sendOneWay := func(w *world) {
 		w.oneWay = true
@@ -27,6 +28,10 @@ func TestNotes(t *testing.T) {
 			name:     "a producer group gets none of a few messages",
 			workload: "producers: {shop: , app: }\nphases: {load: {messages: 10, arrivals: {shop: 100/s, app: 1/s}}}",
 			want:     pass, says: lines{"producer app sent nothing"},
+		}, {
+			name: "two producer groups have enough messages together", workload: twoProducers,
+			happens: func(w *world) { w.perSecond = 3 },
+			want:    pass,
 		}, {
 			name: "a closed loop", workload: "phases: {load: {duration: 5s, arrivals: {closedLoop: {concurrency: 4}}}}",
 			want: pass, says: lines{closedLoop},
@@ -55,7 +60,8 @@ func TestNotes(t *testing.T) {
 		}, {
 			name: "a phase has sent its messages before an event", workload: byCount,
 			happens: func(w *world) { w.perSecond = 200; w.Plan.Phases[0].Duration = seconds(5) },
-			want:    pass, says: lines{closedLoop, "phase load had sent its messages after 5s, so 1 of its events did not happen"},
+			want:    pass,
+			says:    lines{closedLoop, "phase load had sent its messages after 5s, so 1 of its events did not happen"},
 		}, {
 			name: "the user stops a phase with a number of messages", workload: byCount,
 			happens: func(w *world) { w.stopAt = 3 },

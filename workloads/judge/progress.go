@@ -109,7 +109,7 @@ func (j *Judge) SoFar(counts map[string]int64, open func(threshold int) *Window)
 		case t.Default:
 		case HasRunningValue(t):
 			all = append(all, j.windows[i].soFar(open(i)))
-		case counted && t.Op == "" && t.Group == "" && t.Def().Scope == results.OfLedger && !t.Def().Has(results.Volume):
+		case counted && t.Group == "" && !t.Def().Has(results.Volume):
 			all = append(all, evaluated(t, float64(n), FormatValue(t, float64(n))).Threshold)
 		default:
 			all = append(all, unknown(t, i18n.Coded("actual.atEnd", "at the end"), i18n.None).Threshold)
@@ -137,10 +137,13 @@ func (j *Judge) Abort(open func(threshold int) *Window) Abort {
 		if !t.AbortOnFail || j.now < t.DelayAbortEval {
 			continue
 		}
+
+		n, _ := j.interim.Value(t.Group, t.Metric)
+		isConfirmed := t.Metric != results.KindLost || j.lossConfirmed
 		var actual i18n.Message
 		if t.Op != "" {
 			actual = j.windows[i].failureSoFar(open(i))
-		} else if n, ok := j.interim.Value(t.Group, t.Metric); ok && !t.Holds(float64(n)) && (t.Metric != results.KindLost || j.lossConfirmed) {
+		} else if isConfirmed && !t.Holds(float64(n)) {
 			actual = FormatValue(t, float64(n))
 		}
 		if !actual.IsZero() {

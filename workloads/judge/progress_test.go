@@ -53,7 +53,8 @@ func TestAbortAfter(t *testing.T) {
 		{
 			name:    "most sends fail for long enough",
 			happens: func(w *world) { w.reject("", 2, theEnd, 60) },
-			want:    fail, says: lines{stopped + ": 60…Blame the target", "stopped after 6s because most sends had failed for 4s"},
+			want:    fail,
+			says:    lines{stopped + ": 60…Blame the target", "stopped after 6s because most sends had failed for 4s"},
 		}, {
 			name:    "most sends fail only briefly",
 			happens: func(w *world) { w.reject("", 2, 5, 100) },
@@ -114,7 +115,8 @@ func TestAbortOnFail(t *testing.T) {
 		{
 			name: "the target becomes slow", workload: abortOn("send.p99 <= 5ms"),
 			happens: func(w *world) { w.slowTarget(3, theEnd, 20*ms) },
-			want:    fail, says: lines{"refuted send.p99 <= 5ms: 20.0 ms. Blame the target", "stopped after 4s"}, omits: "unknown send.p99",
+			want:    fail, says: lines{"refuted send.p99 <= 5ms: 20.0 ms. Blame the target", "stopped after 4s"},
+			omits: "unknown send.p99",
 		}, {
 			name: "the evaluation is delayed", workload: abortOn("send.p99 <= 5ms per 1s, delayAbortEval: 6s"),
 			happens: func(w *world) { w.slowTarget(3, 4, 20*ms) },
@@ -168,11 +170,16 @@ func TestAbortOnFail(t *testing.T) {
 	})
 }
 
-// The ledger so far is expensive, so only a count with abortOnFail asks for it.
-func TestNeedsLedger(t *testing.T) {
+// The ledger so far and the open windows are expensive, so the judge asks for them only where it uses them.
+func TestAsksOnlyForWhatItUses(t *testing.T) {
 	w := newWorld(t, "thresholds: [lost == 0, {threshold: send.p99 <= 5ms, abortOnFail: true}]")
 	if judge.New(w.Plan, 0).NeedsLedger() {
 		t.Error("the judge asks for the ledger")
+	}
+	for _, threshold := range w.Plan.Thresholds {
+		if threshold.Default && judge.HasRunningValue(threshold) {
+			t.Errorf("the judge asks for the open window of %s", threshold.Text)
+		}
 	}
 }
 
@@ -180,15 +187,18 @@ func TestDisplayOfARunInProgress(t *testing.T) {
 	tell(t, []story{
 		{
 			name: "operations",
-			workload: "thresholds: [send.p99 <= 5ms, send.p99 <= 5ms per 1s, send.p99 <= 5ms per 5s, send.p99.9 <= 1s, send.rate >= 300/s,\n" +
-				"  send.count >= 1000, send.count >= 100, send.count <= 100, send.serviceTime.p99 <= 5ms, receive.errorRate <= 1%]",
+			workload: "thresholds: [send.p99 <= 5ms, send.p99 <= 5ms per 1s, send.p99 <= 5ms per 5s, send.p99.9 <= 1s, " +
+				"send.rate >= 300/s,\n" +
+				"  send.count >= 1000, send.count >= 100, send.count <= 100, send.serviceTime.p99 <= 5ms, " +
+				"receive.errorRate <= 1%]",
 			happens: func(w *world) { w.stopAt = 3; w.slowTarget(1, 2, 20*ms) },
 			want:    incomplete, omits: "so far … send.count > 0",
 			says: lines{
 				interrupted,
 				"so far refuted send.p99 <= 5ms: 20.0 ms.", "so far refuted send.p99 <= 5ms per 1s: 20.0 ms in the 1s until 2s.",
 				"so far unknown send.p99.9 <= 1s: no value yet.", "so far refuted send.rate >= 300/s",
-				"so far unknown send.count >= 1000: 600.", "so far proven send.count >= 100:", "so far refuted send.count <= 100:",
+				"so far unknown send.count >= 1000: 600.", "so far proven send.count >= 100:",
+				"so far refuted send.count <= 100:",
 				"so far unknown send.serviceTime.p99 <= 5ms: at the end.", "so far unknown receive.errorRate <= 1%: at the end.",
 			},
 		}, {
@@ -199,7 +209,8 @@ func TestDisplayOfARunInProgress(t *testing.T) {
 			says: lines{
 				interrupted,
 				"so far refuted duplicated == 0: 2.", "so far unknown billing.duplicated == 0: at the end.",
-				"so far unknown acked >= 100: at the end.", "so far unknown lost <= 0: at the end.", "so far unknown send.p99 <= 1s: no value yet.",
+				"so far unknown acked >= 100: at the end.", "so far unknown lost <= 0: at the end.",
+				"so far unknown send.p99 <= 1s: no value yet.",
 			},
 		},
 	})

@@ -85,7 +85,8 @@ func TestPlannedFaults(t *testing.T) {
 		{
 			name:    "the broker recovers two seconds after its fault",
 			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, 6, 100) },
-			want:    pass, says: lines{"proven send.errorRate <= 1%…not counting the errors during faults (400)"}, omits: "a probe was sent",
+			want:    pass, says: lines{"proven send.errorRate <= 1%…not counting the errors during faults (400)"},
+			omits: "a probe was sent",
 		}, {
 			name: "the user's own threshold counts the errors of a fault", workload: "thresholds: [send.errorRate <= 5%]",
 			happens: func(w *world) { killA(w, 2, 4) },
@@ -208,7 +209,8 @@ func TestDrills(t *testing.T) {
 // failingRequests returns the errors of one kind of request, in the seconds from `from` to `to`.
 func failingRequests(op driver.Op, from, to int, isPermanent bool) []judge.ClientError {
 	return []judge.ClientError{{
-		Op: op, Count: 7, Reason: i18n.Plain("NO_PERMISSION"), Permanent: isPermanent, Since: at(from), Last: at(to), Until: at(to + 1),
+		Op: op, Count: 7, Reason: i18n.Plain("NO_PERMISSION"), Permanent: isPermanent, Since: at(from), Last: at(to),
+		Until: at(to + 1),
 	}}
 }
 
@@ -218,7 +220,10 @@ func TestServingAtTheEnd(t *testing.T) {
 		w.change(brokerA, 9, theEnd, func(b *batch) { b.SendCount = judge.SendCount{All: 1, Failed: 1} })
 	}
 	tell(t, []story{
-		{name: "the last send fails, but a new producer is served", happens: lastSendFails, want: pass, says: lines{"a probe was sent"}},
+		{
+			name: "the last send fails, but a new producer is served", happens: lastSendFails, want: pass,
+			says: lines{"a probe was sent"},
+		},
 		{
 			name:    "the broker fails in the last moment",
 			happens: func(w *world) { lastSendFails(w); w.staysDown(brokerA, 9) },

@@ -4,10 +4,12 @@ import (
 	"testing"
 
 	"rmqbench/results"
+	"rmqbench/workloads/judge"
 )
 
 const (
-	withKill     = "phases: {load: {duration: 10s, arrivals: 200/s, events: [{at: 2s, fault: {kill: master of broker-a, for: 1s}}]}}\n"
+	withKill = "phases: {load: {duration: 10s, arrivals: 200/s, events: [{at: 2s, fault: {kill: master of broker-a, " +
+		"for: 1s}}]}}\n"
 	withDrain    = "phases: {load: {duration: 10s, arrivals: 200/s}, drain: {duration: 10s}}\n"
 	twoProducers = "producers: {shop: , app: }\nphases: {load: {duration: 10s, arrivals: {shop: 200/s, app: 200/s}}}\n"
 	fewSamples   = "too few for p99 and above"
@@ -21,13 +23,18 @@ func TestThresholds(t *testing.T) {
 			happens:  func(w *world) { w.slowTarget(5, theEnd, 20*ms) },
 			want:     fail, says: lines{"refuted rush.send.p99 <= 5ms: 20.0 ms. Blame the target"},
 		}, {
-			name: "the warm-up counts only where it is named", workload: withWarmup + "thresholds: [send.p99 <= 5ms, send.count == 1000]",
-			happens: func(w *world) { w.slowTarget(0, 5, 20*ms) },
-			want:    pass,
+			name:     "the warm-up counts only where it is named",
+			workload: withWarmup + "thresholds: [send.p99 <= 5ms, send.count == 1000]",
+			happens:  func(w *world) { w.slowTarget(0, 5, 20*ms) },
+			want:     pass,
 		}, {
 			name:     "a rate leaves out the drain",
 			workload: withDrain + "thresholds: [send.rate >= 200/s]",
 			want:     pass, says: lines{"proven send.rate >= 200/s: 200…/s of 200…/s offered", "proven send.count > 0: 2000."},
+		}, {
+			name: "a rate names the drain", workload: consumerOnly + "thresholds: [drain.receive.rate >= 50/s]",
+			happens: func(w *world) { w.backlog = 50 },
+			want:    pass, says: lines{"were not sent by rmqbench"},
 		}, {
 			name: "the rate is too low", workload: "thresholds: [send.rate >= 200/s, receive.rate >= 200/s per 5s]",
 			happens: func(w *world) { w.reject("", 0, theEnd, 1) },
@@ -40,8 +47,9 @@ func TestThresholds(t *testing.T) {
 			},
 			want: fail, says: lines{"refuted app.send.errorRate <= 0%"},
 		}, {
-			name: "the only producer group is named", workload: twoGroups + "thresholds: [shop.send.count == 2000, audit.receive.count == 2000]",
-			want: pass,
+			name:     "the only producer group is named",
+			workload: twoGroups + "thresholds: [shop.send.count == 2000, audit.receive.count == 2000]",
+			want:     pass,
 		}, {
 			name: "one broker has errors", workload: "thresholds: [send@broker-a.errorRate <= 0%, send@broker-b.errorRate <= 0%]",
 			happens: func(w *world) { w.reject(brokerB, 0, 1, 1) },
@@ -54,9 +62,10 @@ func TestThresholds(t *testing.T) {
 			happens: func(w *world) { w.reject("", 0, 1, 1) },
 			want:    fail, says: lines{"refuted send.max <= 1s: n/a: 0.1…% of the messages had errors"},
 		}, {
-			name: "messages that never arrive rank slowest", workload: "thresholds: [receive.p99 <= 1s per 5s, receive.errorRate <= 1%]",
-			happens: lose50,
-			want:    fail, says: lines{isLost, "refuted receive.p99…not received: 2.", "refuted receive.errorRate <= 1%: 2.5"},
+			name:     "messages that never arrive rank slowest",
+			workload: "thresholds: [receive.p99 <= 1s per 5s, receive.errorRate <= 1%]",
+			happens:  lose50,
+			want:     fail, says: lines{isLost, "refuted receive.p99…not received: 2.", "refuted receive.errorRate <= 1%: 2.5"},
 		}, {
 			name: "delayed messages never arrive", workload: withDelay + "thresholds: [delivery.errorRate <= 1%]",
 			happens: func(w *world) { w.delayed = true; lose50(w) },
@@ -89,6 +98,13 @@ func TestThresholds(t *testing.T) {
 			want: fail, says: lines{"refuted outage.max <= 5s: an outage that did not end. Blame the target"},
 		},
 	})
+}
+
+// A run stores the replies to its only producer group as the totals, however many consumer groups it has.
+func TestGroupNameOfReplies(t *testing.T) {
+	if got := judge.GroupName(newWorld(t, twoGroups).Plan, results.OpReply, "shop"); got != "" {
+		t.Errorf("got %q", got)
+	}
 }
 
 func TestWindows(t *testing.T) {
@@ -140,32 +156,42 @@ func TestBlame(t *testing.T) {
 	}
 	tell(t, []story{
 		{
-			name: "a new client is served soon, but the workload's client is not", workload: withKill + "thresholds: [kill.client <= 5s]",
-			happens: kill(map[string]int64{"server": 2000, "client": 30_000}),
-			want:    fail, says: lines{"refuted kill.client <= 5s: 30…Blame the client"},
+			name:     "a new client is served soon, but the workload's client is not",
+			workload: withKill + "thresholds: [kill.client <= 5s]",
+			happens:  kill(map[string]int64{"server": 2000, "client": 30_000}),
+			want:     fail, says: lines{"refuted kill.client <= 5s: 30…Blame the client"},
 		}, {
 			name: "no client is served again", workload: withKill + "thresholds: [kill.client <= 5s]",
 			happens: kill(map[string]int64{"server": 8000}, "client"),
 			want:    fail, says: lines{"refuted kill.client <= 5s: an outage that did not end. Blame the target"},
 		}, {
-			name:     "the handlers of one group are too slow",
-			workload: busyBilling + "thresholds: [billing.receive.p99 <= 5ms, audit.receive.p99 <= 5ms, receive.p99 <= 5ms, send.p99 <= 5ms]",
-			happens:  func(w *world) { w.slowTarget(0, theEnd, 20*ms) },
-			want:     fail,
+			name: "the handlers of one group are too slow",
+			workload: busyBilling + "thresholds: [billing.receive.p99 <= 5ms, audit.receive.p99 <= 5ms, " +
+				"receive.p99 <= 5ms, send.p99 <= 5ms]",
+			happens: func(w *world) { w.slowTarget(0, theEnd, 20*ms) },
+			want:    fail,
 			says: lines{
-				"refuted billing.receive.p99…client", "refuted audit.receive.p99…target", "refuted receive.p99…client", "refuted send.p99…target",
+				"refuted billing.receive.p99…client", "refuted audit.receive.p99…target", "refuted receive.p99…client",
+				"refuted send.p99…target",
 			},
 		}, {
 			name:     "the handlers limit the drain",
 			workload: oneHandler + withDrain + "thresholds: [load.receive.p99 <= 5ms, drain.catchUp <= 1s, lag.max <= 10]",
 			happens: func(w *world) {
 				w.slowTarget(0, theEnd, 20*ms)
+				w.Points = []results.Point{{Phase: "load", Lag: map[string]int64{"billing": 900}}}
 				w.catchUp["drain"] = &results.CatchUp{Millis: -1, Rate: 480}
 			},
 			want: fail,
 			says: lines{
-				"refuted load.receive.p99…target", "refuted drain.catchUp <= 1s: not within the phase. Blame the client", "lag.max",
+				"refuted load.receive.p99…target", "refuted drain.catchUp <= 1s: not within the phase. Blame the client",
+				"refuted lag.max <= 10: 900. Blame the client",
 			},
+		}, {
+			name:     "the handlers would keep up, but the target withholds half of the messages",
+			workload: "consumers: {billing: {threads: 1, processing: 5ms}}\nthresholds: [receive.rate >= 190/s]",
+			happens:  func(w *world) { w.group("billing").Left = 1000 },
+			want:     fail, says: lines{"refuted receive.rate…Blame the target", "unknown lost == 0"},
 		}, {
 			name: "the target limits the drain", workload: oneHandler + twoPhases + "thresholds: [rush.drainRate >= 400/s]",
 			happens: func(w *world) { w.catchUp["rush"] = &results.CatchUp{Millis: 4000, Rate: 50} },
@@ -175,7 +201,8 @@ func TestBlame(t *testing.T) {
 			happens: func(w *world) { w.backlog = 100; w.Run.Ledger.Identified = 100; w.Run.Profile.Unknown.Backlog = true },
 			want:    inconclusive,
 			says: lines{
-				"unknown drain.catchUp…Advice: add --namesrv", "latencies count from the sender's clock", "the backlog and the time to drain it",
+				"proven receive.count > 0", "unknown drain.catchUp…Advice: add --namesrv",
+				"latencies count from the sender's clock", "the backlog and the time to drain it",
 			},
 		},
 	})

@@ -39,16 +39,20 @@ type windowResults struct {
 func (w *windowResults) evaluate(s *Window) {
 	v, ok := s.Value(w.Metric)
 	if !ok {
-		if slowest, ok := s.Value("max"); ok && !w.Holds(slowest) {
+		if slowest, _ := s.Value("max"); !w.Holds(slowest) {
 			w.unproven++
 		}
+		return
 	}
-	if ok && !w.Holds(v) && !w.targetMissed {
+
+	if !w.Holds(v) && !w.targetMissed {
 		w.generatorLag = w.explainGeneratorLag(s)
 		w.targetMissed = w.generatorLag.IsZero()
 	}
-	if ok && (!w.hasSamples || w.IsWorse(v, w.worst)) {
-		w.hasSamples, w.worst, w.worstText = true, v, InWindow(s.Format(w.Threshold, v), s.Length, i18n.Tenths(s.End))
+	if !w.hasSamples || w.IsWorse(v, w.worst) {
+		w.hasSamples = true
+		w.worst = v
+		w.worstText = InWindow(s.Format(w.Threshold, v), s.Length, i18n.Tenths(s.End))
 	}
 }
 
@@ -73,7 +77,9 @@ func (w *windowResults) soFar(open *Window) results.Threshold {
 	if open != nil {
 		if v, ok := open.Value(w.Metric); ok {
 			out := evaluated(w.Threshold, v, open.Format(w.Threshold, v)).Threshold
-			out.Open = !out.Passed && w.Metric == "count" && w.Holds(math.Inf(1)) // more messages are still to come
+			if w.Metric == "count" && w.Holds(math.Inf(1)) { // more messages are still to come
+				out.Open = !out.Passed
+			}
 			return out
 		}
 	}
@@ -83,14 +89,16 @@ func (w *windowResults) soFar(open *Window) results.Threshold {
 // explainGeneratorLag returns a reason if a window misses a latency limit that its service times
 // meet, because the generator was late.
 func (w *windowResults) explainGeneratorLag(s *Window) i18n.Message {
-	service, there := serviceLogs[w.Op]
-	if !there || w.Unit != "us" || w.limit <= 0 {
+	service, hasServiceTime := serviceLogs[w.Op]
+	if !hasServiceTime || w.limit <= 0 {
 		return i18n.Message{}
 	}
-	micros, _ := (&Sum{Times: s.Log(results.LogLateness)}).Value(w.Metric)
+
+	lateness := results.LatencyOfDue(s.Log(results.LogLateness), 0, w.Metric)
+	micros, _ := lateness.Value(w.Metric) // 0 for a metric that is no latency
 	late := time.Duration(micros) * time.Microsecond
-	v, ok := (&Sum{Times: s.Log(service), Failed: s.Failed}).Value(w.Metric)
-	if late <= w.limit || !ok || !w.Holds(v) {
+	v, _ := (&Sum{Times: s.Log(service), Failed: s.Failed}).Value(w.Metric)
+	if late <= w.limit || !w.Holds(v) {
 		return i18n.Message{}
 	}
 	return i18n.Coded("threshold.generatorLate",

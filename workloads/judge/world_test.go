@@ -152,7 +152,8 @@ func (w *world) staysDown(broker string, from int) {
 // outage records an outage that the clients have observed.
 func (w *world) outage(clients, broker string, from, to int) {
 	w.Run.Outages = append(w.Run.Outages, results.Outage{
-		Clients: clients, Broker: broker, AtMillis: 1000 * int64(from), Millis: 1000*int64(to-from) - 500, Unrecovered: to == theEnd,
+		Clients: clients, Broker: broker, AtMillis: 1000 * int64(from), Millis: 1000*int64(to-from) - 500,
+		Unrecovered: to == theEnd,
 	})
 }
 
@@ -411,6 +412,8 @@ func (w *world) histogram(log string, keep func(*batch) bool) *hdrhistogram.Hist
 			d = b.lateness
 		case results.LogSendService:
 			d = b.service
+		case "":
+			panic("the judge asks for a log without a name")
 		}
 		counts[d.Microseconds()] += b.acked()
 		highest = max(highest, d.Microseconds())
