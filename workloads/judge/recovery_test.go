@@ -166,7 +166,10 @@ func TestPlannedFaults(t *testing.T) {
 		}, {
 			name: "the fault could not be injected",
 			happens: func(w *world) {
-				w.Run.Events = []results.Event{{What: "freeze"}, {What: "kill", Target: brokerA, Failed: true, Result: "no such node"}}
+				w.Run.Events = []results.Event{
+					{What: "freeze"},
+					{What: "kill", Target: brokerA, Failed: true, Result: "no such node"},
+				}
 			},
 			want: invalid, says: lines{`event "kill" on broker-a…failed: no such node`},
 		},
