@@ -73,7 +73,8 @@ func (f *failingSends) add(from, to time.Duration, sends SendCount, isDuringFaul
 	}
 }
 
-func (c SendCount) mostFailed() bool { return 2*c.Failed > c.All }
+// mostFailed reports whether most sends have failed for another reason than a late generator.
+func (c SendCount) mostFailed() bool { return 2*(c.Failed-c.LateDrops) > c.All-c.LateDrops }
 
 // AddWindow evaluates a window that has ended, for the threshold with this index in the plan.
 func (j *Judge) AddWindow(threshold int, w *Window) { j.windows[threshold].evaluate(w) }
@@ -96,8 +97,7 @@ func (j *Judge) AddLedger(l results.Ledger) {
 // HasRunningValue reports whether SoFar needs the open window of a threshold. Missing deliveries, and the metrics that
 // are computed at the end, have no value before then.
 func HasRunningValue(t workloads.Threshold) bool {
-	missing := t.Metric == "errorRate" && (t.Op == results.OpReceive || t.Op == results.OpDelivery)
-	return t.Op != "" && !t.Default && !t.ServiceTime && !missing && !t.Def().Has(results.AtEnd)
+	return t.Op != "" && !t.Default && !isMissingShare(t) && !t.Def().Has(results.AtEnd)
 }
 
 // SoFar returns the workload's own thresholds with their values up to now, for display. It has no effect on the verdict.
@@ -109,7 +109,7 @@ func (j *Judge) SoFar(counts map[string]int64, open func(threshold int) *Window)
 		case t.Default:
 		case HasRunningValue(t):
 			all = append(all, j.windows[i].soFar(open(i)))
-		case counted && t.Op == "" && t.Group == "" && t.Def().Scope == results.OfLedger && !t.Def().Has(results.Volume):
+		case counted && t.Group == "" && !t.Def().Has(results.Volume):
 			all = append(all, evaluated(t, float64(n), FormatValue(t, float64(n))).Threshold)
 		default:
 			all = append(all, unknown(t, i18n.Coded("actual.atEnd", "at the end"), i18n.None).Threshold)
@@ -137,10 +137,13 @@ func (j *Judge) Abort(open func(threshold int) *Window) Abort {
 		if !t.AbortOnFail || j.now < t.DelayAbortEval {
 			continue
 		}
+
+		n, _ := j.interim.Value(t.Group, t.Metric)
+		isConfirmed := t.Metric != results.KindLost || j.lossConfirmed
 		var actual i18n.Message
 		if t.Op != "" {
 			actual = j.windows[i].failureSoFar(open(i))
-		} else if n, ok := j.interim.Value(t.Group, t.Metric); ok && !t.Holds(float64(n)) && (t.Metric != results.KindLost || j.lossConfirmed) {
+		} else if isConfirmed && !t.Holds(float64(n)) {
 			actual = FormatValue(t, float64(n))
 		}
 		if !actual.IsZero() {
