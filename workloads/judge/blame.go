@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -20,11 +21,14 @@ func (c *Case) blame(t workloads.Threshold) results.Party {
 	newClientGap, isKnown := c.Run.LongestGap(t.Fault, newClientGaps[t.Metric])
 	dependsOnHandlers := isOfDeliveries(t) || t.Def().Scope == results.OfPhase || t.Metric == "lag.max"
 	isLimited := func(g workloads.Consumer) bool { return c.handlersLimit(&g, t) }
+	isOrderly := func(g workloads.Consumer) bool { return g.Mode == workloads.Orderly && cmp.Or(t.Group, g.Name) == g.Name }
 
 	switch {
 	case t.Metric == "resent", t.Metric == "copies":
 		return results.PartyClient
 	case isKnown && t.Holds(newClientGap):
+		return results.PartyClient
+	case t.Metric == "outOfOrder" && !slices.ContainsFunc(c.Plan.Consumers, isOrderly): // handlers run concurrently
 		return results.PartyClient
 	case dependsOnHandlers && slices.ContainsFunc(c.Plan.Consumers, isLimited):
 		return results.PartyClient

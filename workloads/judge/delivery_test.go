@@ -101,7 +101,7 @@ func TestLoss(t *testing.T) {
 		}, {
 			name:    "messages without a subscriber were not read back",
 			happens: func(w *world) { w.Run.Ledger.Unchecked = 50; w.Receiving = true },
-			want:    inconclusive, says: lines{notConsumed + "add a consumer group"},
+			want:    inconclusive, says: lines{notConsumed + longerDrain},
 		},
 		{name: "a run without consumers reads back", workload: noConsumers, want: pass, says: lines{"proven lost == 0"}},
 		{
@@ -128,6 +128,17 @@ func TestOtherAnomalies(t *testing.T) {
 			name:    "a body is altered",
 			happens: func(w *world) { w.Run.Ledger.Corrupt = 1 },
 			want:    fail, says: lines{"refuted corrupt == 0: 1. Blame the target"},
+		}, {
+			name:    "a group receives a message that it has not subscribed to",
+			happens: func(w *world) { w.Run.Ledger.Misrouted = 1 },
+			want:    fail, says: lines{"refuted misrouted == 0: 1. Blame the target"},
+		}, {
+			name: "messages overtake each other in both an orderly and a concurrent group",
+			workload: "producers: {shop: {keys: {kind: uniform, count: 10}, ordered: true}}\nconsumers: {billing: {mode: orderly}, audit: }\n" +
+				"thresholds: [billing.outOfOrder == 0, audit.outOfOrder == 0]",
+			happens: func(w *world) { w.group("billing").OutOfOrder = 1; w.group("audit").OutOfOrder = 2 },
+			want:    fail,
+			says:    lines{"refuted billing.outOfOrder == 0: 1. Blame the target", "refuted audit.outOfOrder == 0: 2. Blame the client"},
 		}, {
 			name:    "two messages have the same offset",
 			happens: func(w *world) { w.Run.Ledger.OffsetConflicts = new(int64(1)) },

@@ -71,7 +71,22 @@ func (c *Case) evaluateWhole(t workloads.Threshold) evaluation {
 	if !ok {
 		return c.withoutValue(t)
 	}
-	return evaluated(t, v, text)
+	return c.allowForOmitted(t, evaluated(t, v, text))
+}
+
+// allowForOmitted withdraws the proof of a threshold that would fail if the messages without a valid time were the slowest.
+func (c *Case) allowForOmitted(t workloads.Threshold, e evaluation) evaluation {
+	if !e.Passed || !t.Def().IsLatency() {
+		return e
+	}
+
+	s := c.Sum(t)
+	s.Failed = s.Omitted
+	if worst, _ := s.Value(t.Metric); !math.IsInf(worst, 1) {
+		return e
+	}
+	return unknown(t, i18n.Coded("actual.omitted", "%s, but %s messages have no valid time", e.Message(), i18n.Count(s.Omitted)),
+		i18n.Coded("advice.clocks", "synchronize the clocks of the machines that send and receive"))
 }
 
 // findObstacle returns the result of a threshold that the run had no means to measure. ok is false for any other.
@@ -101,11 +116,12 @@ func (c *Case) findObstacle(t workloads.Threshold) (e evaluation, ok bool) {
 // withoutValue returns the result of a threshold whose metric has no value.
 func (c *Case) withoutValue(t workloads.Threshold) evaluation {
 	q, isPercentile := results.Percentile(t.Metric)
-	if !isPercentile {
+	if !isPercentile || c.Sum(t).Samples() == 0 {
 		return nothingToCheck(t)
 	}
 
-	actual := i18n.Coded("actual.fewSamples", "%s needs %d samples, and there are %d", t.Metric, results.MinSamples(q), c.Sum(t).Samples())
+	actual := i18n.Coded("actual.fewSamples", "%s needs %d samples, and there are %d",
+		t.Metric, results.MinSamples(q), c.Sum(t).Samples())
 	return unknown(t, actual, i18n.Coded("advice.samples", "send more messages, or use a lower percentile"))
 }
 

@@ -22,11 +22,10 @@ const (
 // Judge follows a run in progress, because windows and intervals are not stored, and says when the run must stop. Times
 // count from the start of the load. It is not safe for concurrent use.
 type Judge struct {
-	plan        *workloads.Plan
-	abortAfter  time.Duration
-	sendTimeout time.Duration   // the longest of all producer groups
-	windows     []windowResults // by threshold
-	now         time.Duration   // end of the latest interval
+	plan       *workloads.Plan
+	abortAfter time.Duration
+	windows    []windowResults // by threshold
+	now        time.Duration   // end of the latest interval
 
 	sends        map[string]*sendHistory // by broker
 	measured     SendCount               // all sends after the warm-up
@@ -41,9 +40,6 @@ type Judge struct {
 // New returns the judge of a run. It stops the run when most sends have failed for abortAfter, unless that is 0.
 func New(plan *workloads.Plan, abortAfter time.Duration) *Judge {
 	j := &Judge{plan: plan, abortAfter: abortAfter, sends: map[string]*sendHistory{}}
-	for _, p := range plan.Producers {
-		j.sendTimeout = max(j.sendTimeout, p.Timeout)
-	}
 	for _, t := range plan.Thresholds {
 		j.windows = append(j.windows, windowResults{Threshold: t, limit: plan.Limits.LatenessP99})
 	}

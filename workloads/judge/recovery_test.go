@@ -16,6 +16,8 @@ const (
 	targetIsDown  = "refuted outage.unrecovered == 0: 1; not serving at the end: the target. Blame the target"
 	brokerAUnseen = "unknown outage.unrecovered == 0: not known whether broker-a served at the end. Advice: let the run go on"
 
+	needsLongerLoad = "unknown send.errorRate <= 1%…Advice: let the load go on for longer"
+
 	twoPhases    = "phases: {calm: {duration: 5s, arrivals: 200/s}, rush: {duration: 5s, arrivals: 200/s}}\n"
 	withWarmup   = "phases: {warm-up: {duration: 5s, arrivals: 200/s}, load: {duration: 5s, arrivals: 200/s}}\n"
 	consumerOnly = "topics: {orders: }\nproducers:\nphases: {drain: {duration: 10s}}\n"
@@ -129,7 +131,7 @@ func TestPlannedFaults(t *testing.T) {
 			want:    pass,
 		}, {
 			name:    "sends time out later than the fault can explain",
-			happens: func(w *world) { killA(w, 2, 4); w.timeOut(brokerA, 7, 8, 50) },
+			happens: func(w *world) { killA(w, 2, 4); w.timeOut(brokerA, 8, 9, 50) },
 			want:    fail, says: lines{tooManyErrors},
 		}, {
 			name:    "the client cannot name the broker of the errors during the fault",
@@ -146,11 +148,20 @@ func TestPlannedFaults(t *testing.T) {
 		}, {
 			name:    "the client keeps a stale route, but a new producer is served",
 			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, theEnd, 100) },
-			want:    pass, says: lines{"a probe was sent"},
+			want:    inconclusive, says: lines{needsLongerLoad, "proven outage.unrecovered == 0"},
+		}, {
+			name: "a new producer is served by all but the broker that the plan leaves down",
+			happens: func(w *world) {
+				killA(w, 2, 4)
+				w.reject(brokerA, 4, theEnd, 100)
+				w.fault(brokerB, 5, theEnd)
+				w.staysDown(brokerB, 5)
+			},
+			want: inconclusive, says: lines{needsLongerLoad},
 		}, {
 			name:    "errors go on after the fault, but a new producer has none",
 			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, theEnd, 30) },
-			want:    inconclusive, says: lines{"unknown send.errorRate <= 1%…Advice: let the load go on for longer"},
+			want:    inconclusive, says: lines{needsLongerLoad},
 		}, {
 			name: "errors go on after the fault, for a new producer too",
 			happens: func(w *world) {
@@ -263,8 +274,15 @@ func TestServingAtTheEnd(t *testing.T) {
 			want:    fail, says: lines{brokerAIsDown},
 		}, {
 			name:    "the driver names no broker, and the target stays down",
-			happens: func(w *world) { w.brokers = []string{noBroker}; w.staysDown(noBroker, 5) },
+			happens: func(w *world) { w.brokers = []string{noBroker}; clear(w.probe); w.staysDown(noBroker, 5) },
 			want:    fail, says: lines{targetIsDown, tooManyErrors},
+		}, {
+			name: "the driver names the broker only of a send that succeeds",
+			happens: func(w *world) {
+				w.brokers = []string{noBroker}
+				w.change(noBroker, 9, theEnd, func(b *batch) { b.SendCount = judge.SendCount{All: 1, Failed: 1} })
+			},
+			want: pass, says: lines{"a probe was sent"},
 		}, {
 			name:    "consumers wait until the end, and a new reader fails too",
 			happens: func(w *world) { w.outage(results.Consumers, brokerA, 5, theEnd); w.ReadBackErr = errors.New("timeout") },

@@ -15,14 +15,13 @@ const minRecoverySends = 20
 // SendCount counts messages whose sends have ended.
 type SendCount struct {
 	All, Failed int64
-	// TimedOut and LateDrops are parts of Failed. LateDrops were dropped while the generator was behind its schedule.
-	TimedOut, LateDrops int64
+	// LateDrops is the part of Failed that was dropped while the generator was behind its schedule.
+	LateDrops int64
 }
 
 func (c *SendCount) add(o SendCount) {
 	c.All += o.All
 	c.Failed += o.Failed
-	c.TimedOut += o.TimedOut
 	c.LateDrops += o.LateDrops
 }
 
@@ -66,9 +65,11 @@ type sendHistory struct {
 
 // sendInterval has the sends to one broker that ended in one interval, or in consecutive intervals without errors.
 type sendInterval struct {
-	from, to time.Duration
-	all      SendCount // show whether the broker has recovered
-	checked  SendCount // the part that the default check on errors covers
+	from, to  time.Duration
+	firstEnd  time.Duration // of the first of the consecutive intervals
+	lastError time.Duration // as in Sends
+	all       SendCount     // show whether the broker has recovered
+	checked   SendCount     // the part that the default check on errors covers
 }
 
 // add appends an interval. An interval is not merged across lastFaultEnd, because only later sends show a recovery.
@@ -90,34 +91,25 @@ type excuse int
 
 const (
 	notExcused excuse = iota
-	// timeoutsExcused: the broker has recovered, but sends from before that may still time out.
-	timeoutsExcused
-	// partlyServed and notServed: the load has ended before the broker had recovered, so only a probe can tell whether it
-	// has. The broker had, or had not, acknowledged a send since the end of the fault.
-	partlyServed
-	notServed
+	// awaitingRecovery: the load has ended before the broker had recovered, so only a probe can tell whether it has.
+	awaitingRecovery
 	excused
 )
 
-// excuses returns the excuse of each interval. timeout is the longest timeout of a send.
-func (h *sendHistory) excuses(f fault, timeout time.Duration) []excuse {
+// excuses returns the excuse of each interval.
+func (h *sendHistory) excuses(f fault) []excuse {
 	all := make([]excuse, len(h.intervals))
 	recovery := h.recoveryFrom(f)
-	hasRecovered := recovery < len(h.intervals)
 
-	waiting := notServed
 	for i, in := range h.intervals {
 		switch {
 		case in.to <= f.from:
-		case in.from < f.to, hasRecovered && i <= recovery:
+		case in.from < f.to:
 			all[i] = excused
-		case !hasRecovered:
-			all[i] = waiting
-			if in.all.succeeded() > 0 {
-				waiting = partlyServed
-			}
-		case in.from < f.to+timeout:
-			all[i] = timeoutsExcused
+		case recovery == len(h.intervals):
+			all[i] = awaitingRecovery
+		case in.lastError < h.intervals[recovery].firstEnd: // a send from before the recovery may time out after it
+			all[i] = excused
 		}
 	}
 	return all
@@ -141,7 +133,7 @@ func (h *sendHistory) recoveryFrom(f fault) int {
 // errorAccount divides the errors that the default check covers by their excuses.
 type errorAccount struct {
 	succeeded int64
-	errors    [excused + 1]SendCount // only Failed and LateDrops are set
+	byExcuse  [excused + 1]SendCount // only Failed and LateDrops are set
 }
 
 // accountErrors applies the faults to the errors of all brokers.
@@ -152,7 +144,7 @@ func (j *Judge) accountErrors(faults []fault) (a errorAccount) {
 			if !f.affects(broker) {
 				continue
 			}
-			for i, e := range h.excuses(f, j.sendTimeout) {
+			for i, e := range h.excuses(f) {
 				best[i] = max(best[i], e)
 			}
 		}
@@ -166,26 +158,21 @@ func (j *Judge) accountErrors(faults []fault) (a errorAccount) {
 
 func (a *errorAccount) add(c SendCount, e excuse) {
 	a.succeeded += c.succeeded()
-	if e == timeoutsExcused {
-		a.errors[excused].Failed += c.TimedOut
-		c.Failed -= c.TimedOut
-		e = notExcused
-	}
-	a.errors[e].add(SendCount{Failed: c.Failed, LateDrops: c.LateDrops})
+	a.byExcuse[e].add(SendCount{Failed: c.Failed, LateDrops: c.LateDrops})
 }
 
 // count returns the sends that succeeded, together with the errors that have one of the excuses.
 func (a *errorAccount) count(excuses ...excuse) SendCount {
 	sum := SendCount{All: a.succeeded}
 	for _, e := range excuses {
-		sum.add(a.errors[e])
-		sum.All += a.errors[e].Failed
+		sum.add(a.byExcuse[e])
+		sum.All += a.byExcuse[e].Failed
 	}
 	return sum
 }
 
 // awaitsRecovery reports whether the load has ended with errors of a broker that had not recovered from a fault.
-func (a *errorAccount) awaitsRecovery() bool { return a.count(partlyServed, notServed).Failed > 0 }
+func (a *errorAccount) awaitsRecovery() bool { return a.byExcuse[awaitingRecovery].Failed > 0 }
 
 // BeginFault records that a planned fault begins at the end of the latest interval. broker is results.Unattributed if
 // the fault may affect any broker. end records that the fault is over, likewise at the end of the latest interval.
@@ -220,6 +207,7 @@ func (j *Judge) AddInterval(in Interval) {
 		total.add(s.SendCount)
 		own := byBroker[s.Broker]
 		own.all.add(s.SendCount)
+		own.lastError = max(own.lastError, s.LastError)
 		if !s.Phase.Warmup {
 			j.measured.add(s.SendCount)
 			if !j.plan.LimitsErrors(s.Phase.Name, s.Group, s.Broker) {
@@ -242,6 +230,7 @@ func (j *Judge) AddInterval(in Interval) {
 		}
 		own.from = j.now
 		own.to = in.To
+		own.firstEnd = in.To
 		j.historyOf(broker).add(own, j.lastFaultEnd)
 	}
 

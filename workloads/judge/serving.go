@@ -65,7 +65,7 @@ func (r *review) judgeServing() (down, unknown []string) {
 
 	for _, broker := range r.judge.doubtedBrokers(&r.End) {
 		switch {
-		case r.End.Probe[broker].succeeded() > 0:
+		case r.probeOf(broker).succeeded() > 0:
 		case r.End.Probe != nil, r.neverRecovered(results.Producers, broker):
 			down = append(down, broker)
 		default:
@@ -102,12 +102,20 @@ func (r *review) rejectsConsumers() bool {
 	return k != nil && k.Permanent && len(r.judge.expectedFaults(r.Run.Outages)) == 0
 }
 
+// probeOf returns the sends of the probe to a broker. results.Unattributed stands for all that should serve at the end.
+func (r *review) probeOf(broker string) (sum SendCount) {
+	for name, sends := range r.End.Probe {
+		isMeant := name == broker || broker == results.Unattributed
+		if isMeant && !slices.Contains(r.End.LeftDown, name) {
+			sum.add(sends)
+		}
+	}
+	return sum
+}
+
 // probeIsHealthy reports whether a new producer was served without errors.
 func (r *review) probeIsHealthy() bool {
-	var all SendCount
-	for _, c := range r.End.Probe {
-		all.add(c)
-	}
+	all := r.probeOf(results.Unattributed)
 	return all.All > 0 && all.isHealthy()
 }
 

@@ -79,9 +79,42 @@ func TestThresholds(t *testing.T) {
 			happens: func(w *world) { w.reject("", 0, theEnd, 100) },
 			want:    fail,
 			says: lines{
-				tooManyErrors, "refuted send.count > 0", "unknown delivery.p99 <= 1s: p99 needs 100 samples, and there are 0",
+				tooManyErrors, "refuted send.count > 0", "unknown delivery.p99 <= 1s: not measured",
 				"unknown delivery.max <= 1s: not measured",
 			},
+		}, {
+			name: "a tenth of the deliveries have no valid time",
+			workload: "thresholds: [receive.p50 <= 1s, receive.p99 <= 1s, receive.p99 <= 1s per 5s, receive.count > 5, " +
+				"send.p99 <= 1s]",
+			happens: func(w *world) { w.untimed = 200 },
+			want:    inconclusive,
+			says: lines{
+				"proven receive.p50", "unknown receive.p99 <= 1s: …200 messages have no valid time. Advice: synchronize",
+				"unknown receive.p99 <= 1s per 5s…synchronize", "proven receive.count", "proven send.p99",
+			},
+		}, {
+			name: "the deliveries that have a valid time are slow", workload: "thresholds: [receive.p99 <= 5ms]",
+			happens: func(w *world) { w.untimed = 200; w.slowTarget(0, theEnd, 20*ms) },
+			want:    fail, says: lines{"refuted receive.p99 <= 5ms: 20.0 ms"},
+		}, {
+			name:     "the consumers have kept up, so there is no backlog",
+			workload: withDrain + "thresholds: [drain.catchUp <= 1s, drain.drainRate >= 1000/s]",
+			want:     pass, says: lines{"proven drain.catchUp <= 1s: 0", "proven drain.drainRate >= 1000/s: no backlog"},
+		}, {
+			name:     "the consumers have received nothing, and no backlog was seen",
+			workload: withDrain + "thresholds: [drain.catchUp <= 1s]",
+			happens:  func(w *world) { w.group("billing").Left = 2000 },
+			want:     inconclusive, says: lines{"unknown drain.catchUp <= 1s: not measured", "unknown lost == 0"},
+		}, {
+			name:     "the consumers have received nothing of their backlog",
+			workload: withDrain + "thresholds: [drain.catchUp <= 1s]",
+			happens:  func(w *world) { w.group("billing").Left = 2000; w.catchUp["drain"] = &results.CatchUp{Millis: -1} },
+			want:     fail, says: lines{"refuted drain.catchUp <= 1s: not within the phase", "unknown lost == 0"},
+		}, {
+			name:     "the run is interrupted before the phase",
+			workload: withDrain + "thresholds: [drain.catchUp <= 1s]",
+			happens:  func(w *world) { w.stopAt = 5 },
+			want:     incomplete, says: lines{"interrupted", "unknown drain.catchUp <= 1s: not measured"},
 		}, {
 			name: "the service time leaves out the generator", workload: "thresholds: [send.serviceTime.max <= 2ms]",
 			happens: func(w *world) { w.lateGenerator(0, theEnd, 5*ms); w.dropLate(0, 1, 1) },

@@ -89,7 +89,8 @@ func (m *Measurement) Conclude() {
 
 	r.addReasons(results.Incomplete, append([]i18n.Message{r.Abort.Reason}, r.Failures...))
 	r.addReasons(results.Invalid, slices.Concat(disturbances, missedByLag))
-	r.addReasons(results.Valid, slices.Concat(r.TargetNotes, r.backlogNotes(), machineNotes, r.clientErrorNotes(), r.timingNotes(), r.notes(), r.Notes))
+	r.addReasons(results.Valid, slices.Concat(r.TargetNotes, r.backlogNotes(), machineNotes, r.clientErrorNotes()))
+	r.addReasons(results.Valid, slices.Concat(r.timingNotes(), r.notes(), r.Notes))
 	withdrawProofs(run)
 }
 
@@ -207,7 +208,7 @@ func (r *review) evaluate(index int, t workloads.Threshold) evaluation {
 	case t.Metric == "generator.lateness.p99":
 		whole.generatorLag = whole.Miss()
 	case t.Window > 0 && r.canUseWindows(t):
-		return r.judge.windows[index].result()
+		return r.allowForOmitted(t, r.judge.windows[index].result())
 	case t.Op != "":
 		whole.generatorLag = r.judge.windows[index].explainGeneratorLag(r.asWindow(t))
 	}
@@ -216,19 +217,18 @@ func (r *review) evaluate(index int, t workloads.Threshold) evaluation {
 
 // evaluateErrors evaluates the default check on errors, which leaves out what planned faults have caused.
 func (r *review) evaluateErrors(t workloads.Threshold) evaluation {
-	// Errors that lasted until the end of the load are a part of the fault only if the broker has recovered since.
-	certain := r.errors.count(notExcused, partlyServed, notServed)
-	possible := certain
+	// Errors that lasted until the end of the load may be a part of the fault only if the broker has recovered since.
+	possible := r.errors.count(notExcused, awaitingRecovery)
+	certain := possible
 	if r.probeIsHealthy() {
 		certain = r.errors.count(notExcused)
-		possible = r.errors.count(notExcused, partlyServed)
 	}
 	if possible.All == 0 {
 		return nothingToCheck(t)
 	}
 
 	actual := FormatValue(t, possible.errorRate())
-	if n := r.errors.count(notExcused, partlyServed, notServed, excused).Failed - possible.Failed; n > 0 {
+	if n := r.errors.byExcuse[excused].Failed; n > 0 {
 		actual = i18n.Coded("actual.withoutFaults", "%s, not counting the errors during faults (%s)", actual, i18n.Count(n))
 	}
 
@@ -289,8 +289,6 @@ func (r *review) adviseOnLoss(group string) i18n.Message {
 	case r.CannotRead:
 		return i18n.Coded("advice.canRead", "let the run read its messages back, which needs --namesrv and the right to "+
 			"subscribe, or give each message a consumer group and time to arrive")
-	case !isLeft:
-		return i18n.Coded("advice.subscribe", "add a consumer group that subscribes to all messages")
 	}
 	return i18n.Coded("advice.longerDrain", "give the drain phase more time")
 }

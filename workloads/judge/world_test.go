@@ -45,6 +45,7 @@ type world struct {
 	oneWay     bool // no send is acknowledged
 	delayed    bool // deliveries count under the operation `delivery`
 	backlog    int64
+	untimed    int64 // deliveries of each phase without a valid time
 
 	faults  []span
 	changes []change
@@ -71,6 +72,7 @@ type change struct {
 type batch struct {
 	judge.Sends
 	second            int
+	timedOut          int64 // of the errors; their sends were called one timeout earlier
 	service, lateness time.Duration
 }
 
@@ -121,7 +123,7 @@ func (w *world) reject(broker string, from, to int, percent int64) {
 
 func (w *world) timeOut(broker string, from, to int, percent int64) {
 	w.reject(broker, from, to, percent)
-	w.change(broker, from, to, func(b *batch) { b.TimedOut = b.Failed })
+	w.change(broker, from, to, func(b *batch) { b.timedOut = b.Failed })
 }
 
 // dropLate lets the generator drop a percentage of the messages because it is late.
@@ -258,6 +260,9 @@ func (w *world) send(sends judge.Sends, second int) batch {
 	if b.Failed > 0 {
 		b.LastError = seconds(second) + 100*ms
 	}
+	if b.timedOut > 0 {
+		b.LastError -= w.Plan.Producers[0].Timeout
+	}
 	if b.acked() > 0 {
 		b.LastAck = seconds(second) + 900*ms
 	}
@@ -286,9 +291,9 @@ func (w *world) sumSends(keep func(*batch) bool) results.Operation {
 		if b := &w.sent[i]; keep(b) {
 			o.Planned += b.All
 			o.Count += b.acked()
-			o.Errors["timeout"] += b.TimedOut
+			o.Errors["timeout"] += b.timedOut
 			o.Errors["dropped"] += b.LateDrops
-			o.Errors["SYSTEM_BUSY"] += b.Failed - b.TimedOut - b.LateDrops
+			o.Errors["SYSTEM_BUSY"] += b.Failed - b.timedOut - b.LateDrops
 		}
 	}
 	if w.oneWay {
@@ -375,8 +380,8 @@ func (w *world) recordDeliveries() {
 func (w *world) deliveries(group, broker string, due, missing int64) []results.Operation {
 	n := due - missing
 	receive := results.Operation{
-		Name: results.OpReceive, Group: group, Broker: broker, Planned: due, Count: n, Completed: n,
-		Latency: results.Latency{Count: n, Failed: missing},
+		Name: results.OpReceive, Group: group, Broker: broker, Planned: due, Count: n, Completed: n, Untimed: w.untimed,
+		Latency: results.Latency{Count: n - w.untimed, Failed: missing},
 	}
 	if !w.delayed {
 		return []results.Operation{receive}

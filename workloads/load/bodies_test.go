@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"rmqbench/refbroker"
+	"rmqbench/results"
 	"rmqbench/workloads"
 	"rmqbench/workloads/load"
 )

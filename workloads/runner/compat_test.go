@@ -11,6 +11,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/results/i18n"
 	"rmqbench/workloads"
+	"rmqbench/workloads/judge"
 	"rmqbench/workloads/load"
 )
 
@@ -73,9 +74,9 @@ func TestOmitUnsupportedFaults(t *testing.T) {
 		t.Errorf("the record of the load leaves out %q", got)
 	}
 	a := &run{Job: &Job{Warnings: warnings}, result: &results.Run{}}
-	a.adoptMeasured(&results.Run{Verdict: results.Verdict{Status: results.Valid}})
-	if !slices.Equal(a.result.Verdict.Reasons, results.Texts(warnings)) {
-		t.Errorf("the record says %q", a.result.Verdict.Reasons)
+	a.adoptMeasured(&judge.Measurement{Case: judge.Case{Run: new(results.Run)}})
+	if notes := results.Texts(a.measurement.Notes); !slices.Equal(notes, results.Texts(warnings)) {
+		t.Errorf("the judge is told %q", notes)
 	}
 	nothing := func(string) i18n.Message { return i18n.Plain("not here") }
 	if warnings := omitUnsupportedFaults(plan, target, nothing); warnings != nil || len(plan.Faults()) != 5 {

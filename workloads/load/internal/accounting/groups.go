@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmqbench/results"
+	"rmqbench/workloads/driver"
 	"rmqbench/workloads/ledger"
 	"rmqbench/workloads/load/internal/outage"
 )
@@ -65,7 +66,10 @@ func (a *Aggregator) Resize(group, members int) {
 	}
 
 	if members < g.members && a.cfg.Layout.Pops(&a.plan.Consumers[group]) {
-		g.abandonedUntil = a.now + max(time.Second, a.cfg.Layout.PollLinger())
+		g.abandonedUntil = a.now + time.Second
+		if a.cfg.Layout.AlwaysPops { // a proxy keeps polling for a member that has left
+			g.abandonedUntil += driver.PollTime
+		}
 	}
 	a.markGroup(group, outage.Mark{Kind: outage.Rebalanced, At: a.now})
 	g.members = members

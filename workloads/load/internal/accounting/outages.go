@@ -74,7 +74,8 @@ func (a *Aggregator) sampleDemand() {
 	}
 	detector.Observed = a.now
 
-	dueTimesKnown := !a.cfg.Unknown.DelayLevels && !a.cfg.Unknown.TransactionCheck && !a.cfg.Unknown.Clock
+	checkTimeUnknown := a.plan.Uses(workloads.Transactions) && a.cfg.Layout.IsUnknown("transactionTimeOut", "transactionCheckInterval")
+	dueTimesKnown := !a.cfg.Unknown.DelayLevels && !checkTimeUnknown && !a.cfg.Unknown.Clock
 	a.Ledger.Waits(a.start.Add(a.now), dueTimesKnown, func(w ledger.Wait) {
 		from, to := w.From.Sub(a.start), w.To.Sub(a.start)
 		if !w.Ongoing && from < a.groups[a.outages.groupOf[w.Subscriber]].abandonedUntil {

@@ -42,9 +42,9 @@ func (w judgedWindows) end(at time.Duration, last bool) {
 }
 
 func (w judgedWindows) result(threshold int) results.Threshold {
-	c := &judge.Case{Plan: w.plan, Run: new(results.Run), Samples: w.samples}
-	w.judge.Conclude(c, new(judge.Evidence))
-	return c.Run.Thresholds[threshold]
+	m := judge.Measurement{Case: judge.Case{Plan: w.plan, Run: new(results.Run), Samples: w.samples}, Judge: w.judge}
+	m.Conclude()
+	return m.Run.Thresholds[threshold]
 }
 
 // Windows begin with their phase and have only its messages and their group's. Late results count for latency,

@@ -128,7 +128,7 @@ func (p *pacer) send(a arrival.Arrival, more bool) {
 		*p.observer.due.At(a.Phase, p.group) += int64(a.Messages)
 		lateness := p.clock.Elapsed() - a.At
 		p.lane.RecordLateness(a.Phase, lateness, a.Messages)
-		p.lane.RecordDrop(a.Phase, a.Messages, lateness > p.layout.Plan.Limits.LatenessP99)
+		p.lane.RecordDrop(a.Phase, a.Messages, a.At, lateness > p.layout.Plan.Limits.LatenessP99)
 		p.mu.Unlock()
 		p.quotas[a.Phase].settle(a.Messages)
 		return

@@ -146,13 +146,14 @@ func (l Lane) RecordFlush(now time.Duration, sends []BufferedSend) {
 	l.stripe.mu.Unlock()
 }
 
-// RecordDrop counts n messages that were not sent. late says that the generator was behind its schedule, so that its own
-// burst may have used up the slots.
-func (l Lane) RecordDrop(phase, n int, late bool) {
+// RecordDrop counts n messages that were due at a time of the run, and were not sent. late says that the generator was
+// behind its schedule, so that its own burst may have used up the slots.
+func (l Lane) RecordDrop(phase, n int, due time.Duration, late bool) {
 	l.stripe.mu.Lock()
 	t := l.stripe.tally(phase, l.stream, unattributed)
 	t.Used = true
 	t.Outcomes[driver.Dropped] += int64(n)
+	t.LastError = max(t.LastError, due)
 	if late {
 		t.LateDrops += int64(n)
 	}

@@ -70,7 +70,7 @@ func TestBatchesCountMessages(t *testing.T) {
 	m := &driver.Message{Intended: time.UnixMilli(0), Called: time.UnixMilli(1), Batch: make([]driver.Item, 5)}
 	m.Batch[2].Body = make([]byte, 100)
 	r.PacerLane(0).RecordLateness(0, time.Millisecond, 5)
-	r.PacerLane(0).RecordDrop(0, 5, false)
+	r.PacerLane(0).RecordDrop(0, 5, 0, false)
 	s.RecordResult(m, &driver.Result{}, time.UnixMilli(3), m.Phase)
 	s.RecordResult(m, &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[REJECTREQUEST]system busy"}, time.UnixMilli(7), m.Phase)
 	got := collected(r, 1, 1).At(0, 0)
@@ -184,7 +184,7 @@ func TestCollectLosesNothing(t *testing.T) {
 				case 0:
 					s.RecordResult(m, &driver.Result{Outcome: driver.Rejected, Code: 14}, time.UnixMicro(9), m.Phase)
 				case 1:
-					s.RecordDrop(m.Phase, 1, false)
+					s.RecordDrop(m.Phase, 1, 0, false)
 				default:
 					s.RecordResult(m, &driver.Result{}, time.UnixMicro(int64(i%100)+1), m.Phase)
 				}
