@@ -17,7 +17,7 @@ func sendOnlyRun() *results.Record {
 	return &results.Record{Run: results.Run{
 		Verdict: results.Verdict{Status: results.Valid},
 		Phases:  []results.Phase{{Name: "warm-up", Warmup: true, Operations: send()}, {Name: "steady", Operations: send()}},
-		Ledger:  results.Ledger{Sent: 190, Acked: 180, Failed: 4, Unknown: 6},
+		Ledger:  results.Ledger{Sent: 190, Acked: 180, Failed: 4, Unknown: 6, Unchecked: 180},
 	}}
 }
 
@@ -44,7 +44,7 @@ func TestUnreachedMessagesAreNotZeroLost(t *testing.T) {
 	t.Parallel()
 	rec := sendOnlyRun()
 	l := &rec.Run.Ledger
-	l.Received, l.Left = 350, 10
+	l.Received, l.Left, l.Unchecked = 350, 10, 0
 	l.Groups = []results.GroupLedger{{Name: "fast", Expected: 180, Received: 180}, {Name: "slow", Expected: 180, Received: 170, Left: 10}}
 	text := Markdown(rec, locale.English)
 	for _, want := range []string{"| Lost | not known |", "| fast | 180 | 180 | 0 |", "| slow | 180 | 170 | not known |"} {

@@ -68,7 +68,8 @@ func TestLossThatNobodyCouldSee(t *testing.T) {
 		ledger Ledger
 		known  bool
 	}{
-		"no consumers":               {Ledger{Sent: 9, Acked: 9}, false},
+		"no consumers":               {Ledger{Sent: 9, Acked: 9, Unchecked: 9}, false},
+		"no consumers, read back":    {Ledger{Sent: 9, Acked: 9}, true},
 		"all received":               {Ledger{Sent: 9, Acked: 9, Received: 9, Groups: []GroupLedger{{Expected: 9}}}, true},
 		"not all consumed":           {Ledger{Sent: 9, Acked: 9, Received: 5, Left: 4}, false},
 		"some of the others missing": {Ledger{Sent: 9, Acked: 9, Received: 5, Left: 3, Lost: 1}, true},

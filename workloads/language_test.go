@@ -247,7 +247,8 @@ func TestEveryField(t *testing.T) {
 		"phases: {a: {arrivals: {trace: {file: c.csv}}}}\n"
 	collected := "producers: {p: {batch: {linger: 5ms}, oneWay: true}}\n" + tiny
 	files := "producers: {p: {priority: 1, content: {kind: file, path: b.bin}}}\nphases: {a: {duration: 5s, arrivals: {trace: {file: a.csv}}}}\n"
-	files += "thresholds: [{threshold: failed == 0, abortOnFail: true, delayAbortEval: 1s}, send.serviceTime.max < 1s]\nlimits: {abortAfter: 5s}\ndrill: true\nfaultProbes: false\n"
+	files += "thresholds: [{threshold: failed == 0, abortOnFail: true, delayAbortEval: 1s}, send.serviceTime.max < 1s,\n" +
+		"  {threshold: send.errorRate <= 5%, replacesDefault: true}]\nlimits: {abortAfter: 5s}\ndrill: true\nfaultProbes: false\n"
 	seen := map[string]bool{"Plan.LeftOut": true, "Plan.Shadowing": true, "Message.Args": true}
 	for _, text := range []string{full, fuller, files, captured, collected, disasters, storageFaults, counted, ombSample + "producerRate: 0"} {
 		p, err := Parse(filepath.Join(dir, "x.yaml"), []byte(text), []string{"seed=3"})

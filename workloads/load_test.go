@@ -470,6 +470,9 @@ thresholds
   ramp.send.count != 0
   corrupt == 0
   send.count > 0 (default)
+  send.errorRate <= 1% (default)
+  misrouted == 0 (default)
+  outage.unrecovered == 0 (default)
   offsetMismatches == 0 (default)
   offsetConflicts == 0 (default)
   skippedOffsets == 0 (default)
@@ -477,7 +480,7 @@ thresholds
   disappeared == 0 (default)
 
 In total 6,144 messages, about 6.2 MiB of bodies, 1m7.5s at most; peak 2,040/s; seed 42.
-The run is invalid when the generator is more than 5ms late (p99) or drops more than 1% of the messages.
+The run is invalid when the generator is more than 5ms late (p99) or drops more than 1% of the messages while it is late.
 `
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("summary (-want +got):\n%s", diff)

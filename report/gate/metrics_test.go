@@ -36,6 +36,8 @@ func runWithEveryMetric(t *testing.T, profile string, minute int) *results.Recor
 	r.Replication = []results.Replication{{Samples: 1, P50: n, P99: n, Max: 9, CaughtUp: &results.CaughtUp{Millis: 7}}}
 	r.Faults = []results.Fault{{Action: "kill", Gap: map[string]int64{"server": 1, "read": 2, "client": 3, "consume": 4}}}
 	r.OutageTotals = map[string]results.OutageTotals{results.Producers: {Count: 2, MaxMillis: 5, TotalMillis: 8}, results.Consumers: {}}
+	r.Unrecovered = []string{"broker-a"}
+	r.Events = []results.Event{{What: "rewind", Group: "orders", Failed: true}}
 	l := &r.Ledger
 	l.OutOfOrder, l.NotReplayed, l.Early, l.Visible = 1, 2, 3, 4
 	l.OffsetMismatches, l.OffsetConflicts, l.Disappeared, l.SkippedOffsets, l.BackwardSteps, l.Gaps = n, n, n, n, n, n

@@ -21,19 +21,27 @@ func (c *Case) blame(t workloads.Threshold) results.Party {
 	newClientGap, isKnown := c.Run.LongestGap(t.Fault, newClientGaps[t.Metric])
 	dependsOnHandlers := isOfDeliveries(t) || t.Def().Scope == results.OfPhase || t.Metric == "lag.max"
 	isLimited := func(g workloads.Consumer) bool { return c.handlersLimit(&g, t) }
-	isOrderly := func(g workloads.Consumer) bool { return g.Mode == workloads.Orderly && cmp.Or(t.Group, g.Name) == g.Name }
 
 	switch {
 	case t.Metric == "resent", t.Metric == "copies":
 		return results.PartyClient
 	case isKnown && t.Holds(newClientGap):
 		return results.PartyClient
-	case t.Metric == "outOfOrder" && !slices.ContainsFunc(c.Plan.Consumers, isOrderly): // handlers run concurrently
+	case t.Metric == results.KindOutOfOrder && !c.hasOrderlyDisorder(t.Group):
 		return results.PartyClient
 	case dependsOnHandlers && slices.ContainsFunc(c.Plan.Consumers, isLimited):
 		return results.PartyClient
 	}
 	return results.PartyTarget
+}
+
+// hasOrderlyDisorder reports whether messages were out of order in an orderly group: the named one, or any (""). The
+// handlers of other groups run concurrently, and reorder messages by themselves.
+func (c *Case) hasOrderlyDisorder(group string) bool {
+	return slices.ContainsFunc(c.Plan.Consumers, func(g workloads.Consumer) bool {
+		n, _ := c.Run.Ledger.Value(g.Name, results.KindOutOfOrder)
+		return g.Mode == workloads.Orderly && cmp.Or(group, g.Name) == g.Name && n > 0
+	})
 }
 
 // handlersLimit reports whether the handlers of a group were fully occupied in a phase that a threshold covers.

@@ -21,6 +21,7 @@ const (
 
 func lose50(w *world)  { w.group("billing").Lost = 50 }
 func leave50(w *world) { w.group("billing").Left = 50 }
+func skip50(w *world)  { w.group("billing").Skipped = 50 }
 
 func TestLoss(t *testing.T) {
 	tell(t, []story{
@@ -82,6 +83,28 @@ func TestLoss(t *testing.T) {
 			want:    inconclusive,
 			says:    lines{notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout"},
 		}, {
+			name: "a rewind skips messages, which are read back", happens: skip50, want: pass,
+		}, {
+			name: "a rewind skips messages, and the read-back fails", workload: twoGroups + "thresholds: [audit.lost == 0, duplicated == 0]",
+			happens: func(w *world) { skip50(w); w.ReadBackErr = errors.New("timeout") },
+			want:    inconclusive,
+			says: lines{
+				notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout", "proven audit.lost == 0",
+				"proven duplicated == 0",
+			},
+		}, {
+			name:    "a rewind skips messages, and retention deletes them",
+			happens: func(w *world) { skip50(w); w.Expired = true },
+			want:    inconclusive, says: lines{notConsumed + "let the brokers keep the messages"},
+		}, {
+			name:    "a rewind skips messages, and the run may not read back",
+			happens: func(w *world) { skip50(w); w.CannotRead = true },
+			want:    inconclusive, says: lines{notConsumed + "let the run read its messages back"},
+		}, {
+			name:    "a rewind skips messages that were not read back, and others are lost",
+			happens: func(w *world) { skip50(w); lose50(w); w.CannotRead = true },
+			want:    fail, says: lines{isLost},
+		}, {
 			name:    "retention has deleted messages",
 			happens: func(w *world) { leave50(w); w.Expired = true },
 			want:    inconclusive, says: lines{notConsumed + "let the brokers keep the messages"},
@@ -139,6 +162,12 @@ func TestOtherAnomalies(t *testing.T) {
 			happens: func(w *world) { w.group("billing").OutOfOrder = 1; w.group("audit").OutOfOrder = 2 },
 			want:    fail,
 			says:    lines{"refuted billing.outOfOrder == 0: 1. Blame the target", "refuted audit.outOfOrder == 0: 2. Blame the client"},
+		}, {
+			name: "messages overtake each other only in the concurrent group",
+			workload: "producers: {shop: {keys: uniform, ordered: true}}\nconsumers: {billing: {mode: orderly}, audit: }\n" +
+				"thresholds: [outOfOrder == 0]",
+			happens: func(w *world) { w.group("audit").OutOfOrder = 2 },
+			want:    fail, says: lines{"refuted outOfOrder == 0: 2. Blame the client"},
 		}, {
 			name:    "two messages have the same offset",
 			happens: func(w *world) { w.Run.Ledger.OffsetConflicts = new(int64(1)) },

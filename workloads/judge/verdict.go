@@ -205,6 +205,9 @@ func (r *review) evaluate(index int, t workloads.Threshold) evaluation {
 	switch {
 	case t.Metric == results.KindLost && whole.Open && !whole.inapplicable:
 		whole.Advice = r.adviseOnLoss(t.Group)
+	case t.Metric == results.KindLost && whole.Passed && r.unreadSkips(t.Group) > 0:
+		actual := i18n.Coded("actual.unaccounted", "%s, but %s not delivered", whole.Message(), i18n.Count(r.unreadSkips(t.Group)))
+		return unknown(t, actual, r.adviseOnLoss(t.Group))
 	case t.Metric == "generator.lateness.p99":
 		whole.generatorLag = whole.Miss()
 	case t.Window > 0 && r.canUseWindows(t):
@@ -213,6 +216,21 @@ func (r *review) evaluate(index int, t workloads.Threshold) evaluation {
 		whole.generatorLag = r.judge.windows[index].explainGeneratorLag(r.asWindow(t))
 	}
 	return whole
+}
+
+// unreadSkips returns how many messages rewinds have skipped for a group, or for all groups (""), unless a read-back has
+// accounted for them.
+func (r *review) unreadSkips(group string) (n int64) {
+	if r.ReadBackErr == nil && !r.Expired && !r.CannotRead {
+		return 0
+	}
+
+	for _, g := range r.Run.Ledger.Groups {
+		if cmp.Or(group, g.Name) == g.Name {
+			n += g.Skipped
+		}
+	}
+	return n
 }
 
 // evaluateErrors evaluates the default check on errors, which leaves out what planned faults have caused.

@@ -342,13 +342,14 @@ func (w *world) recordDeliveries() {
 	l.Lost = l.LostUnsubscribed
 	for i := range l.Groups {
 		g := &l.Groups[i]
-		g.Received = l.Acked + w.backlog - g.Lost - g.Left
+		g.Received = l.Acked + w.backlog - g.Lost - g.Left - g.Skipped
 		g.Expected = cmp.Or(g.Expected, l.Acked+w.backlog)
 		l.Received += g.Received
 		l.Lost += g.Lost
 		l.Left += g.Left
 		l.LeftAsPlanned += g.LeftAsPlanned
 		l.Duplicated += g.Duplicated
+		l.OutOfOrder += g.OutOfOrder
 		l.Copies += g.Copies
 		l.Replayed += g.Replayed
 		l.NotReached += g.NotReached
@@ -361,7 +362,7 @@ func (w *world) recordDeliveries() {
 		for _, g := range l.Groups {
 			due, missing := acked, int64(0)
 			if i == 0 {
-				due, missing = acked+w.backlog, g.Lost+g.Left
+				due, missing = acked+w.backlog-g.Skipped, g.Lost+g.Left
 			}
 			if len(l.Groups) > 1 {
 				p.Operations = append(p.Operations, w.deliveries(g.Name, "", due, missing)...)

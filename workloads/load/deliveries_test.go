@@ -13,6 +13,13 @@ import (
 
 // runLocalAndRemote runs a workload in virtual time, without generators and with two. adjust may be nil.
 func runLocalAndRemote(t *testing.T, workload string, adjust func(*target, *Config), check func(*testing.T, *results.Run)) {
+	runLocalAndRemoteAs(t, results.Valid, workload, adjust, check)
+}
+
+// runLocalAndRemoteAs is runLocalAndRemote for a run that must have another status.
+func runLocalAndRemoteAs(t *testing.T, want results.Status, workload string, adjust func(*target, *Config),
+	check func(*testing.T, *results.Run),
+) {
 	for _, generators := range []int{0, 2} {
 		t.Run(fmt.Sprint(generators, " generators"), func(t *testing.T) {
 			t.Parallel()
@@ -26,7 +33,8 @@ func runLocalAndRemote(t *testing.T, workload string, adjust func(*target, *Conf
 					adjust(tg, &cfg)
 				}
 				r, err := Run(t.Context(), (&testFleet{size: generators}).serve(t, cfg))
-				if must(t, err); r.Verdict.Status != results.Valid {
+				must(t, err)
+				if r.Verdict.Status != want {
 					t.Errorf("%+v", r.Verdict)
 				}
 				check(t, r)

@@ -125,6 +125,9 @@ func TestEvidenceOfLoss(t *testing.T) {
 			t.Parallel()
 			tg := newTarget()
 			tg.plant = every(map[int64]anomaly{40: c.harm})
+			if c.workload == away {
+				tg.lagging = 100
+			}
 			cfg := configOf(tg, parsePlan(t, c.workload))
 			cfg.Admin, cfg.SharedGroups = c.admin(tg), []string{"c"}
 			_, cfg.ClientOnly = cfg.Admin.(readingClient)
@@ -182,7 +185,7 @@ func TestEveryBrokerServesAtTheEnd(t *testing.T) {
 		want          string
 	}{
 		{"never recovers from a fault", "{at: 2s, fault: {kill: a, for: 1s}}", 2, 99, false, "FAIL [broker-a]"},
-		{"recovers after the load", "{at: 2s, fault: {kill: a, for: 1s}}", 2, 20, false, "PASS []"},
+		{"recovers after the load", "{at: 2s, fault: {kill: a, for: 1s}}", 2, 20, false, "INCONCLUSIVE []"},
 		{"is left down by the plan", "{at: 2s, fault: {kill: a, for: 1h}}", 2, 99, false, "PASS []"},
 		{"fails in the last moment", "", 19.9, 99, false, "FAIL [broker-a]"},
 		{"fails only the last send", "", 19.97, 20, false, "PASS []"},

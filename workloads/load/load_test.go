@@ -188,8 +188,8 @@ func checkStall(t *testing.T, r *results.Run, slots int) {
 		if d := send.Errors["dropped"]; d < 890 || d > 910 || r.Generator.Dropped != d {
 			t.Errorf("dropped %d (generator: %d), want about 900: a full second less 100 slots", d, r.Generator.Dropped)
 		}
-		if r.Verdict.Status != results.Invalid || !strings.Contains(r.Verdict.Reasons[0], "were dropped") {
-			t.Errorf("verdict %+v, want invalid for the drops", r.Verdict)
+		if r.Verdict.Status != results.Valid {
+			t.Errorf("verdict %+v, but the target has caused the drops", r.Verdict)
 		}
 		return
 	}

@@ -60,7 +60,11 @@ func TestShortageIsNoOutage(t *testing.T) {
 					return noAnomaly
 				}
 			}
-			runLocalAndRemote(t, `
+			status := results.Invalid
+			if outages > 0 {
+				status = results.Valid
+			}
+			runLocalAndRemoteAs(t, status, `
 phases:
   before: {duration: 2s, arrivals: 100/s}
   during: {duration: 6s, arrivals: 100/s}

@@ -21,7 +21,7 @@ func TestEarlyNeedsKnownTiming(t *testing.T) {
 		"known table":   {level, "6s", "100", true, 100},
 		"unknown table": {level, "", "not checked: the delay table is unknown", true, 0},
 		"own clock":     {timer, "", "100", false, 100},
-		"unknown clock": {timer, "", "not checked", true, 0},
+		"unknown clock": {timer, "", "not measured", true, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

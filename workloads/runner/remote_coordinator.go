@@ -241,6 +241,8 @@ func (r *run) measureForRemote(ctx context.Context, request startRequest) (err e
 	if err = r.withLog(ctx, r.measure); len(r.result.Phases) == 0 && isSetupProblem(err) {
 		err = UsageError(err)
 	}
+
+	r.conclude(nil) // the Remote adds err to the verdict, once it has explained it
 	return errors.Join(err, r.writer.Save(r.result), r.writer.Close())
 }
 

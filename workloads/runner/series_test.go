@@ -60,7 +60,7 @@ func TestResume(t *testing.T) {
 	cut := func(r *results.Run) {
 		r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"cut"}}
 	}
-	killed := func(r *results.Run) { r.Finished = time.Time{} }
+	killed := func(r *results.Run) { r.Finished, r.Verdict = time.Time{}, results.Verdict{} }
 	otherMachine := func(r *results.Run) { r.Environment = results.Environment{Cores: 2, CPU: "x"} }
 	tests := []struct {
 		name      string

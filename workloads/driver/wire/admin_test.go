@@ -73,6 +73,8 @@ func TestMessagesAwaitsTheDispatch(t *testing.T) {
 				case protocol.CodeGetBrokerHAStatus:
 					slaves := []protocol.HAConnectionRuntimeInfo{{SlaveAckOffset: c.slaveAck, InSync: true}, {SlaveAckOffset: 1}}
 					r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.HARuntimeInfo{HAConnectionInfo: slaves})})
+				case protocol.CodeGetTopicStatsInfo:
+					r.Reply(&protocol.Command{Body: protocol.Marshal(new(protocol.TopicStatsTable))})
 				default:
 					return false
 				}

@@ -100,7 +100,7 @@ func New(cfg Config) *Aggregator {
 		uncollected: recorder.New(runtime.GOMAXPROCS(0), phases, producers, producers+len(plan.Consumers)),
 		brokers:     map[string]*tallies{}, due: recorder.NewGrid[int64](phases, producers),
 		interval: interval{planned: map[string]int64{}}, backlogs: newBacklogTracker(phases, len(plan.Consumers)),
-		outages: outageState{acked: map[outageEnd][]ledger.SequenceSet{}},
+		outages: newOutageState(cfg),
 	}
 	for g := range a.groups {
 		c := &plan.Consumers[g]

@@ -29,6 +29,18 @@ type outageState struct {
 	events      []results.LiveEvent // since the last TakeOutageEvents
 	acked       map[outageEnd][]ledger.SequenceSet
 	disruptedAt time.Time // when an outage last began or ended, or the route changed
+	// dueTimesKnown means that the run knows when delayed messages and undecided transactions are due.
+	dueTimesKnown bool
+}
+
+func newOutageState(cfg Config) outageState {
+	l := cfg.Layout
+	checkTimeUnknown := l.Plan.Uses(workloads.Transactions) && l.IsUnknown("transactionTimeOut", "transactionCheckInterval")
+
+	return outageState{
+		acked:         map[outageEnd][]ledger.SequenceSet{},
+		dueTimesKnown: !cfg.Unknown.DelayLevels && !cfg.Unknown.Clock && !checkTimeUnknown,
+	}
 }
 
 type outageEnd struct {
@@ -74,9 +86,7 @@ func (a *Aggregator) sampleDemand() {
 	}
 	detector.Observed = a.now
 
-	checkTimeUnknown := a.plan.Uses(workloads.Transactions) && a.cfg.Layout.IsUnknown("transactionTimeOut", "transactionCheckInterval")
-	dueTimesKnown := !a.cfg.Unknown.DelayLevels && !checkTimeUnknown && !a.cfg.Unknown.Clock
-	a.Ledger.Waits(a.start.Add(a.now), dueTimesKnown, func(w ledger.Wait) {
+	a.Ledger.Waits(a.start.Add(a.now), a.outages.dueTimesKnown, func(w ledger.Wait) {
 		from, to := w.From.Sub(a.start), w.To.Sub(a.start)
 		if !w.Ongoing && from < a.groups[a.outages.groupOf[w.Subscriber]].abandonedUntil {
 			return

@@ -258,14 +258,14 @@ func TestThresholdsOfFaults(t *testing.T) {
 		{"kill", "server", 1001e3, "1.00 s", true}, {"kill", "server", 1e6, "1001 ms", false}, {"kill", "consume", 2e6, "1.01 s", true},
 		{"stop", "server", 9e6, "an outage that did not end", false}, {"stop", "read", 9e6, "an outage that did not end", false},
 		{"stop", "client", 9e6, "an outage that did not end", false}, {"stop", "consume", 9e6, "an outage that did not end", false},
-		{"freeze", "server", 9e6, "no samples", false},
+		{"freeze", "server", 9e6, "not measured", false},
 	} {
 		plan.Thresholds = append(plan.Thresholds, workloads.Threshold{Text: c.fault, Fault: c.fault, Metric: c.gap, Cmp: "<=", Value: c.limit, Unit: "us"})
-		want = append(want, results.Threshold{Expression: c.fault, Actual: c.actual, Passed: c.passed})
+		want = append(want, results.Threshold{Expression: c.fault, Actual: c.actual, Passed: c.passed, Open: c.fault == "freeze"})
 	}
 	c := judge.Case{Plan: plan, Run: run}
 	for i, threshold := range plan.Thresholds {
-		if diff := cmp.Diff(want[i], c.Threshold(threshold), cmpopts.IgnoreFields(results.Threshold{}, "ActualCode")); diff != "" {
+		if diff := cmp.Diff(want[i], c.Threshold(threshold), cmpopts.IgnoreFields(results.Threshold{}, "ActualCode", "Advice")); diff != "" {
 			t.Errorf("(-want +got):\n%s", diff)
 		}
 	}
