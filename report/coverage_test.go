@@ -24,6 +24,7 @@ func sendOnlyRun() *results.Record {
 func TestLedgerWithoutConsumersIsNotChecked(t *testing.T) {
 	t.Parallel()
 	rec := sendOnlyRun()
+	rec.Run.Verdict.SendsOnly = true
 	text := Markdown(rec, locale.English)
 	for _, name := range []string{"Received", "Lost", "Duplicated", "Out of order", "Corrupt", "Foreign"} {
 		if want := "| " + name + " | not checked |"; !strings.Contains(text, want) {
