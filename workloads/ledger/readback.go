@@ -50,7 +50,7 @@ func (l *Ledger) NeedsReadBack() bool {
 
 	isWaiting := func(v subscription) bool { return v.outstanding > 0 }
 	return slices.ContainsFunc(l.accounts, func(a *account) bool {
-		return a.unsubscribed.Len() > 0 || slices.ContainsFunc(a.subs, isWaiting)
+		return a.unsubscribed.Len() > 0 || a.pendingRetries > 0 || slices.ContainsFunc(a.subs, isWaiting)
 	})
 }
 

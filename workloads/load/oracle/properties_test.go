@@ -83,7 +83,8 @@ func (p *properties) checkHarmNeverPasses() {
 		p.violate(property, "the result is %q", p.result)
 	}
 
-	isBlind := len(p.consumers) == 0 && !p.canRead()
+	hasPromise := some(p.messages, func(m *message) bool { return m.outcome == "acked" && !m.rollsBack })
+	isBlind := len(p.consumers) == 0 && (!p.canRead() || !hasPromise)
 	if p.sendsOnly && !isBlind {
 		p.violate(property, "the verdict is for sends only, although the run could check its messages")
 	}
@@ -384,7 +385,9 @@ func (p *properties) trueLosses() (n int) {
 			mayBeOwed := group.selects(m) || (group.filter == "opaque" && group.topic == m.group.topic)
 			for _, name := range group.subscribers() {
 				c := claim{name, m}
-				missed += oneIf(mayBeOwed && p.fates[c] == "destroyed" && !p.isKnownToBeHandled(c))
+				// A target that has named the wrong queue cannot be excused by a rewind of the right one.
+				isMisplaced := m.ackedAt != nil && !m.isLocated() && p.isSkipped(c)
+				missed += oneIf(mayBeOwed && (p.fates[c] == "destroyed" || isMisplaced) && !p.isKnownToBeHandled(c))
 			}
 		}
 

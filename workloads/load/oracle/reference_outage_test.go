@@ -301,7 +301,7 @@ func (r *reference) checkRouteEvents() {
 			}
 			if master != r.routes[i-1].masters[broker] {
 				n := r.run.element("events", what, "", broker, r.millis(r.routes[i].at))
-				n.require("what", n.exists(), what)
+				n.require("what", n.exists() || r.routes[i].at >= r.stop, what) // the queries after the drain are no events
 			}
 		}
 	}
