@@ -83,7 +83,9 @@ func producersWaited(f *results.Fault) bool { return f.Gap[results.GapClient] > 
 func clusterMillis(f *results.Fault, gap string) int64 {
 	if gap == results.GapConsume {
 		// A new consumer waits for the cluster alone. The workload's consumers may have begun to wait later.
-		cluster, readable, consumed := f.Gap[results.GapRead], f.Step(results.StepReadable), f.Step(results.StepConsumed)
+		cluster := f.Gap[results.GapRead]
+		readable := f.Step(results.StepReadable)
+		consumed := f.Step(results.StepConsumed)
 		if readable != nil && consumed != nil {
 			cluster = min(cluster, f.Gap[gap]-(consumed.AfterMicros-readable.AfterMicros)/1000)
 		}

@@ -91,7 +91,8 @@ func outageTable(l locale.Language, run *results.Run) *doc.Table {
 		if f := run.FaultOf(o); f != nil {
 			fault = l.Term(f.Action)
 		}
-		t.AddIf(o.Open || o.Missing != nil && *o.Missing > 0, clients, l.Message(o.BrokerName()), fault, doc.Millis(o.AtMillis),
+		hasLoss := o.Missing != nil && *o.Missing > 0
+		t.AddIf(o.Open || hasLoss, clients, l.Message(o.BrokerName()), fault, doc.Millis(o.AtMillis),
 			doc.Millis(o.Millis).WithText(o.Length()), doc.Millis(o.ResolutionMillis), doc.Optional(o.Missing, doc.Count))
 	}
 	return t

@@ -270,6 +270,9 @@ func (r *reference) checkLedgerThreshold(n node, t threshold) {
 	if t.metric == "lost" && (v > 0 || unaccounted(counts) > 0) && !r.isBlind() {
 		open = r.hasOpaqueGroup(counts) || !t.holds(v+float64(unaccounted(counts)))
 	}
+	if t.metric == "lost" && !r.canReadBack() { // a message that a rewind has skipped needs a read-back too
+		open = open || counts.count("skipped")+sum(counts.list("groups"), func(g node) int { return g.count("skipped") }) > 0
+	}
 	n.expectResult(t, v, open && t.holds(v))
 }
 
