@@ -62,7 +62,15 @@ type scenario struct {
 func consuming(c client) bool   { return c.hasConsumers() }
 func ordered(c client) bool     { return c.mode == "orderly" }
 func reconsuming(c client) bool { return c.mode == "push" || c.mode == "orderly" || c.mode == "pop" }
-func notRetrying(c client) bool { return c.driver != "client-grpc" }
+
+// namesBrokers reports whether the result of a send names its broker. Over gRPC it does not, so there a planned fault
+// excuses the errors of every broker.
+func namesBrokers(c client) bool { return !c.usesGRPC() }
+
+// filtersBySQL leaves out client-go's pull consumer, for which rmqbench refuses an SQL filter.
+func filtersBySQL(c client) bool {
+	return consuming(c) && (c.driver != "client-go" || c.mode != "pull")
+}
 
 var scenarios = []scenario{
 	{name: "healthy", adjust: with(strictOrder, longDrain), want: passes},
@@ -106,7 +114,7 @@ var scenarios = []scenario{
 	},
 	{
 		name: "ignore-sql", harm: ignoreFilter("region <> 'none'", userProperty, "cn"),
-		adjust: with(subscribe("sql", "region = 'cn'"), mediumDrain), applies: consuming, want: provesMisrouting,
+		adjust: with(subscribe("sql", "region = 'cn'"), mediumDrain), applies: filtersBySQL, want: provesMisrouting,
 		quick: "wire/push",
 	},
 	{name: "move-to-topic", harm: harm{onRequest: moveToOtherTopic}, adjust: with(twoTopics), want: fails, isVariant: true},
@@ -141,7 +149,7 @@ var scenarios = []scenario{
 	},
 	{
 		name: "kill-other-rejects", harm: rejectWhen(isSendToOtherDuringKill), adjust: with(plannedKill), brokers: 2,
-		applies: notRetrying, want: failsWithoutAccusation, isVariant: true,
+		applies: namesBrokers, want: failsWithoutAccusation, isVariant: true,
 	},
 
 	{

@@ -118,6 +118,19 @@ func TestPlannedFaults(t *testing.T) {
 			happens: func(w *world) { w.fault(brokerA, 2, 4); w.reject(brokerA, 7, 8, 50) },
 			want:    fail, says: lines{tooManyErrors},
 		}, {
+			name: "a few sends succeed after a fault that caused no error, and then there are errors",
+			happens: func(w *world) {
+				w.perSecond = 10
+				w.reject(brokerA, 0, 1, 10)
+				w.fault(brokerA, 2, 4)
+				w.reject(brokerA, 5, 6, 100)
+			},
+			want: fail, says: lines{tooManyErrors},
+		}, {
+			name:    "the load ends with sends from the time of the fault that time out",
+			happens: func(w *world) { w.fault(brokerA, 6, 8); w.timeOut(brokerA, 8, theEnd, 50) },
+			want:    pass,
+		}, {
 			name:    "the errors of a fault begin only when it is over",
 			happens: func(w *world) { w.fault(brokerA, 2, 4); w.reject(brokerA, 4, 6, 100) },
 			want:    pass,

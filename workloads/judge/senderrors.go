@@ -44,6 +44,8 @@ type Sends struct {
 	SendCount
 	// LastAck and LastError are when the latest send that succeeded, and the latest one that failed, were called, or 0.
 	LastAck, LastError time.Duration
+	// LastErrorEnd is when the latest error became known, or 0.
+	LastErrorEnd time.Duration
 }
 
 // fault is a time in which errors are expected: a planned fault or, in a drill, an outage.
@@ -59,8 +61,8 @@ func (f fault) affects(broker string) bool {
 
 // sendHistory has the sends to one broker. Its memory grows only with the intervals that have errors.
 type sendHistory struct {
-	intervals          []sendInterval
-	lastAck, lastError time.Duration // as in Sends
+	intervals             []sendInterval
+	lastAck, lastErrorEnd time.Duration // as in Sends
 }
 
 // sendInterval has the sends to one broker that ended in one interval, or in consecutive intervals without errors.
@@ -104,7 +106,7 @@ func (h *sendHistory) excuses(f fault) []excuse {
 	for i, in := range h.intervals {
 		switch {
 		case in.to <= f.from:
-		case in.from < f.to:
+		case in.from < f.to, in.lastError < f.to:
 			all[i] = excused
 		case recovery == len(h.intervals):
 			all[i] = awaitingRecovery
@@ -115,15 +117,21 @@ func (h *sendHistory) excuses(f fault) []excuse {
 	return all
 }
 
-// recoveryFrom returns the index of the interval in which the broker recovered from a fault, or the number of intervals.
+// recoveryFrom returns the index of the interval in which the broker recovered from a fault, or the number of intervals. One
+// success is enough if the fault has caused no error.
 func (h *sendHistory) recoveryFrom(f fault) int {
 	var inARow int64
+	needed := int64(1)
 	for i, in := range h.intervals {
+		if in.to > f.from && in.all.Failed > 0 {
+			needed = minRecoverySends
+		}
+
 		inARow += in.all.succeeded()
 		if in.from < f.to || !in.all.isHealthy() {
 			inARow = 0
 		}
-		if inARow >= minRecoverySends {
+		if inARow >= needed {
 			return i
 		}
 	}
@@ -174,6 +182,9 @@ func (a *errorAccount) count(excuses ...excuse) SendCount {
 // awaitsRecovery reports whether the load has ended with errors of a broker that had not recovered from a fault.
 func (a *errorAccount) awaitsRecovery() bool { return a.byExcuse[awaitingRecovery].Failed > 0 }
 
+// HasSendsTo reports whether the driver has named a broker in the result of a send.
+func (j *Judge) HasSendsTo(broker string) bool { return j.sends[broker] != nil }
+
 // BeginFault records that a planned fault begins at the end of the latest interval. broker is results.Unattributed if
 // the fault may affect any broker. end records that the fault is over, likewise at the end of the latest interval.
 func (j *Judge) BeginFault(broker string) (end func()) {
@@ -218,7 +229,7 @@ func (j *Judge) AddInterval(in Interval) {
 
 		h := j.historyOf(s.Broker)
 		h.lastAck = max(h.lastAck, s.LastAck)
-		h.lastError = max(h.lastError, s.LastError)
+		h.lastErrorEnd = max(h.lastErrorEnd, s.LastErrorEnd)
 	}
 
 	if j.plan.Drill { // an outage may have just ended, which is known only after the run

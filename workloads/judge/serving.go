@@ -47,12 +47,14 @@ func (j *Judge) doubtedBrokers(end *EndState) []string {
 	})
 }
 
-// servedLast reports whether a broker has acknowledged a send after its last error, and after the end of its last fault.
+// servedLast reports whether a broker has acknowledged a send that was called after its last error was known, and after the
+// end of its last fault. Concurrent sends may reach the broker in any order.
 func (j *Judge) servedLast(broker string) bool {
 	h := j.historyOf(broker)
 	endsLater := func(f fault) bool { return f.affects(broker) && f.to > h.lastAck }
 
-	return h.lastAck >= max(h.lastError, j.historyOf(results.Unattributed).lastError) && !slices.ContainsFunc(j.faults, endsLater)
+	lastErrorEnd := max(h.lastErrorEnd, j.historyOf(results.Unattributed).lastErrorEnd)
+	return h.lastAck >= lastErrorEnd && !slices.ContainsFunc(j.faults, endsLater)
 }
 
 // judgeServing returns the nodes and brokers that are proven not to serve at the end, and those of which that is not known.

@@ -259,6 +259,7 @@ func (w *world) send(sends judge.Sends, second int) batch {
 	// The errors of a second come before its successes.
 	if b.Failed > 0 {
 		b.LastError = seconds(second) + 100*ms
+		b.LastErrorEnd = b.LastError
 	}
 	if b.timedOut > 0 {
 		b.LastError -= w.Plan.Producers[0].Timeout

@@ -88,8 +88,10 @@ func (l *Ledger) RecordReadBack(read *ReadBack) {
 
 	for producer := range read.Altered {
 		for seq := range eachNumber(read.Altered[producer].Ranges()) {
-			l.accounts[producer].corrupt++
-			l.addViolation(storedViolation(results.KindCorrupt, producer, seq))
+			if a := l.accounts[producer]; a.altered.Add(seq) { // a delivery may have shown it already
+				a.corrupt++
+				l.addViolation(storedViolation(results.KindCorrupt, producer, seq))
+			}
 		}
 	}
 	if read.Complete && len(l.subscribers) > 0 {

@@ -56,6 +56,7 @@ func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahea
 	}
 	if e.flags.has(isCorrupt) {
 		v.account.corrupt++
+		v.account.altered.Add(seq)
 		w.reportViolation(results.KindCorrupt, e)
 	}
 	before := q != nil && offset >= 0 && !q.received.Add(offset) // whether this offset was delivered before

@@ -242,7 +242,7 @@ func (l *Ledger) RecordDeadLetter(group int, r *driver.Received) {
 		if v.pendingRetries.Has(id.Sequence) {
 			v.account.pendingRetries--
 		}
-		if !l.config.Producers[id.Producer].Origin.VerifyDeadLetter(r) {
+		if !l.config.Producers[id.Producer].Origin.VerifyDeadLetter(r) && v.account.altered.Add(id.Sequence) {
 			v.account.corrupt++
 			l.addViolation(v.subscriber.messageViolation(results.KindCorrupt, id.Producer, id.Sequence))
 		}

@@ -182,6 +182,7 @@ type account struct {
 	// The following sets are subsets of acked.
 	unsubscribed SequenceSet // no subscriber is to receive them
 	deferred     SequenceSet // delayed and half messages, which reach their topic at a time that the broker chooses
+	altered      SequenceSet // counted as corrupt at least once
 	gone         SequenceSet // the read-back has proven that they are in no queue
 	unread       SequenceSet // the read-back has not found them, but they may still appear
 

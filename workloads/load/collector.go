@@ -261,6 +261,15 @@ func (c *collector) updateInterim() {
 	c.lastInterim, c.nextInterim = c.clock.Timestamp(), began.Add(ledgerSaveFactor*c.clock.Since(began))
 }
 
+// hasSendsTo calls judge.Judge.HasSendsTo with all sends so far.
+func (c *collector) hasSendsTo(broker string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.passSendsToJudge()
+	return c.judge.HasSendsTo(broker)
+}
+
 // beginFault tells the judge that a planned fault begins, and returns a function that tells it that the fault is over. broker
 // is as for judge.Judge.BeginFault.
 func (c *collector) beginFault(broker string) (end func()) {

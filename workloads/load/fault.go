@@ -129,10 +129,11 @@ func (co *coordinator) brokersOf(node string) (names []string) {
 	return names
 }
 
-// affectedBroker returns the broker on which a fault of a node can cause errors, or results.Unattributed for any. The
-// clients of a system without routes do not tell its brokers apart.
+// affectedBroker returns the broker on which a fault of a node can cause errors, or results.Unattributed for any. Without
+// routes, only the results of the sends show that the clients know the broker by the name that it has in the profile.
 func (co *coordinator) affectedBroker(node string) string {
-	if names := co.brokersOf(node); len(names) == 1 && co.admin.routes != nil {
+	names := co.brokersOf(node)
+	if len(names) == 1 && (co.admin.routes != nil || co.collector.hasSendsTo(names[0])) {
 		return names[0]
 	}
 	return results.Unattributed

@@ -110,7 +110,9 @@ func (p *properties) checkBlame() {
 	if p.result == "INVALID" && !p.generatorHadFault() {
 		p.violate(property, "INVALID, although the generator had no fault")
 	}
-	if p.result == "INCOMPLETE" && !p.wasCutShort() {
+	// A threshold that has stopped the run does not fail it if the generator may have caused the miss.
+	mayAbort := some(p.thresholds, func(t threshold) bool { return t.aborts })
+	if p.result == "INCOMPLETE" && !p.wasCutShort() && !(mayAbort && p.generatorHadFault()) {
 		p.violate(property, "INCOMPLETE, although nothing ended the run")
 	}
 

@@ -308,7 +308,8 @@ func (r *reference) checkDefaultErrorRate() {
 // mayBlameGenerator reports whether a latency threshold may have failed only because the generator was late.
 func (r *reference) mayBlameGenerator(t threshold) bool {
 	late := r.lateness(func(m *message) bool { return r.scope(t).has(m.intended) }).statistic("max")
-	return t.isOfSends() && t.unit == "us" && late > float64(latenessLimit/us)
+	hasStalled := r.fleet.stall != (span{}) && r.stall.from <= r.stopped
+	return (t.isOfSends() && t.unit == "us" && late > float64(latenessLimit/us)) || (t.aborts && hasStalled)
 }
 
 // checkVerdict checks that a run is incomplete or invalid only for a true reason, and that the result is the worst of its parts.

@@ -223,7 +223,7 @@ func (a *Aggregator) addTally(phase, stream int, broker string, t *recorder.Tall
 			SendCount: judge.SendCount{
 				All: n, Failed: t.Errors(), LateDrops: t.LateDrops,
 			},
-			LastAck: t.LastAck, LastError: t.LastError,
+			LastAck: t.LastAck, LastError: t.LastError, LastErrorEnd: t.LastErrorEnd,
 		})
 	}
 }

@@ -216,6 +216,10 @@ func (a *Aggregator) sampleBacklog() {
 			g.ableUntil = end - a.plan.Consumers[i].Pause.For
 		}
 	}
+
+	if previous.at == 0 && a.plan.ConsumesOnly() { // what was stored before the run is not in transit
+		a.backlogs.recent[0].groups = s.groups
+	}
 	a.backlogs.observe(s)
 }
 

@@ -154,6 +154,7 @@ func (l Lane) RecordDrop(phase, n int, due time.Duration, late bool) {
 	t.Used = true
 	t.Outcomes[driver.Dropped] += int64(n)
 	t.LastError = max(t.LastError, due)
+	t.LastErrorEnd = max(t.LastErrorEnd, due)
 	if late {
 		t.LateDrops += int64(n)
 	}
@@ -172,6 +173,7 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	at := now.Sub(l.stripe.start)
 	if r.Outcome.IsError() {
 		t.LastError = max(t.LastError, at-service)
+		t.LastErrorEnd = max(t.LastErrorEnd, at)
 	} else {
 		t.LastAck = max(t.LastAck, at-service)
 	}

@@ -68,6 +68,8 @@ type Tally struct {
 
 	// LastAck and LastError are when the latest acknowledged send and the latest failed send were called, or 0.
 	LastAck, LastError time.Duration
+	// LastErrorEnd is when the latest error became known, or 0.
+	LastErrorEnd time.Duration
 
 	Completed Completions
 }
@@ -112,6 +114,7 @@ func (t *Tally) Add(from *Tally) {
 	}
 	t.LastAck = max(t.LastAck, from.LastAck)
 	t.LastError = max(t.LastError, from.LastError)
+	t.LastErrorEnd = max(t.LastErrorEnd, from.LastErrorEnd)
 	sums := t.counters()
 	for i, n := range from.counters() {
 		*sums[i] += *n

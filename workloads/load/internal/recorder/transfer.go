@@ -25,7 +25,7 @@ func (r *Recorder) Export(visit func(phase int, t *Tally)) (b []byte) {
 		visit(phase, t)
 		b = append(appendNumbers(b, int64(phase), int64(stream), int64(len(broker))), broker...)
 		t.eachCounter(func(n *int64) { b = appendNumbers(b, *n) })
-		b = appendNumbers(b, int64(t.LastAck), int64(t.LastError), int64(len(t.codes)))
+		b = appendNumbers(b, int64(t.LastAck), int64(t.LastError), int64(t.LastErrorEnd), int64(len(t.codes)))
 		for code, n := range t.codes {
 			b = appendNumbers(b, int64(code), n)
 		}
@@ -53,6 +53,7 @@ func (r *Recorder) Import(b []byte) error {
 		t.eachCounter(func(n *int64) { *n += in.number() })
 		t.LastAck = max(t.LastAck, time.Duration(in.number()))
 		t.LastError = max(t.LastError, time.Duration(in.number()))
+		t.LastErrorEnd = max(t.LastErrorEnd, time.Duration(in.number()))
 		for range in.index(len(in.rest)) {
 			t.AddRejections(int32(in.number()), in.number())
 		}
