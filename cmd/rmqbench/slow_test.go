@@ -53,7 +53,7 @@ func TestCapacity(t *testing.T) {
 	}
 	for _, s := range c.Steps {
 		rec, err := results.Open(filepath.Join(out, s.Dir))
-		if err != nil || slices.IndexFunc(rec.Run.Thresholds, func(t results.Threshold) bool { return t.Default }) != 2 {
+		if err != nil || slices.IndexFunc(rec.Run.Thresholds, func(t results.Threshold) bool { return t.Default }) != 3 { // the third limits errors
 			t.Errorf("step %s is no ordinary run with the thresholds as thresholds: %v", s.Dir, err)
 		}
 	}
@@ -194,7 +194,7 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rec.Run.Finished = time.Time{}
+	rec.Run.Finished, rec.Run.Verdict = time.Time{}, results.Verdict{}
 	if err := rec.Save(); err != nil {
 		t.Fatal(err)
 	}
