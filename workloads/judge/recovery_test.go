@@ -196,6 +196,13 @@ func TestPlannedFaults(t *testing.T) {
 				}
 			},
 			want: invalid, says: lines{`event "kill" on broker-a…failed: no such node`},
+		}, {
+			name: "a threshold stops the run before the fault", workload: "thresholds: [{threshold: send.max <= 5ms, abortOnFail: true}]",
+			happens: func(w *world) {
+				w.slowTarget(0, theEnd, 20*ms)
+				w.Run.Events = []results.Event{{What: "kill", AtMillis: 8000, Failed: true, Result: "the run ended before"}}
+			},
+			want: fail, says: lines{"refuted send.max <= 5ms…Blame the target", "the run was stopped"},
 		},
 	})
 }

@@ -344,10 +344,11 @@ func (r *review) judgeDrops() []i18n.Message {
 
 func (r *review) lateDrops() int64 { return r.judge.measured.LateDrops }
 
-// failedFaults lists the faults that could not be injected, so that the load was not the planned one.
+// failedFaults lists the faults that could not be injected, so that the load was not the planned one. A fault that was
+// due after the run had stopped has changed nothing.
 func (r *review) failedFaults() (out []i18n.Message) {
 	for _, ev := range r.Run.Events {
-		if ev.Failed && ev.Group == "" {
+		if ev.Failed && ev.Group == "" && millis(ev.AtMillis) < r.Stopped {
 			out = append(out, describeFailure(&ev))
 		}
 	}

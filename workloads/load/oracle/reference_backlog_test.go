@@ -105,6 +105,9 @@ func (r *reference) boundCatchUp(c *consumerGroup, p progress, phase span) (out 
 	out.mayBehind = isFirst || r.consumingTime(lastRound, c) < reportInterval || !p.mustHavePassed(start, secondBefore(start))
 	out.mustBehind = isFirst || r.consumingTime(lastRound, c) == 0 || !p.mayHavePassed(start, secondBefore(start))
 
+	// Without producers, the messages from before the run are older than its first second shows.
+	out.mayBehind = out.mayBehind || (len(r.producers) == 0 && phase.from-r.start <= sec+reportInterval)
+
 	// The sample that shows the group to have caught up is taken between earliest and latest. A sample is taken in every
 	// backlogInterval, so it sees each state that lasts that long.
 	earliest, latest := phase.to, phase.to

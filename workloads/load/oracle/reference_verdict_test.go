@@ -37,7 +37,8 @@ func (r *reference) allThresholds() []threshold {
 
 	ledger := r.run.child("ledger")
 	for _, metric := range append([]string{"lost", "corrupt", "misrouted", "visible", "early"}, consistencyChecks...) {
-		add(threshold{metric: metric, cmp: "=="}, r.isMeasured(ledger, metric) || (metric == "lost" && unaccounted(ledger) > 0 && !r.isBlind()))
+		mayBeLost := metric == "lost" && unaccounted(ledger) > 0 && !r.isBlind() && some(r.sent, r.isAcked)
+		add(threshold{metric: metric, cmp: "=="}, r.isMeasured(ledger, metric) || mayBeLost)
 	}
 	return all
 }
