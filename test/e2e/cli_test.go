@@ -251,9 +251,12 @@ func TestKilledBroker(t *testing.T) {
 	c.start(t)
 	c.awaitLoad(t)
 	signal(t, c.node(t, "broker"), syscall.SIGKILL)
-	c.wait(t, 1)
-	c.wantStderrLine(t, "broker-a died", "signal 9", "broker-a.log")
+	c.wait(t, 99)
+	c.wantStderrLine(t, "threshold failed", "not serving at the end: broker-a")
 	rec := c.wantPartialRecord(t, "one")
+	if cause := rec.Run.Verdict.Reasons[0]; !strings.Contains(cause, "signal 9") || !strings.Contains(cause, "broker-a.log") {
+		t.Errorf("the first reason is %q", cause)
+	}
 	if len(rec.Run.Faults) != 1 || rec.Run.Faults[0].Action != "died" || rec.Run.Faults[0].Target != "broker-a" {
 		t.Errorf("faults %+v", rec.Run.Faults)
 	}

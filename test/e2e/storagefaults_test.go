@@ -41,7 +41,7 @@ func runStorageFault(t *testing.T, profile, fault, flushDiskType string, args ..
 		t.Fatalf("faults %+v, events %+v, ledger %+v", run.Faults, run.Events, run.Ledger)
 	}
 	code := 0
-	if run.Faults[0].MissingCount > 0 {
+	if run.Faults[0].MissingCount > 0 || hasReason(run, "did not recover") {
 		code = 99
 	}
 	c.wantCleanExit(t, code)
@@ -78,7 +78,7 @@ func TestPowerCut(t *testing.T) {
 	}
 }
 
-// TestNodeDoesNotRecover is a finding with the damage and the cause, and not a failure of the run.
+// TestNodeDoesNotRecover checks that the run fails, and names the damage and the cause.
 func TestNodeDoesNotRecover(t *testing.T) {
 	t.Parallel()
 	// A broker repairs its log, and either copy of a table, but not both.
