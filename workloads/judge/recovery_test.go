@@ -345,6 +345,10 @@ func TestServingAtTheEnd(t *testing.T) {
 			happens: func(w *world) { killA(w, 3, 5); w.ClientErrors = failingRequests(driver.OpPull, 5, 10, true) },
 			want:    pass,
 		}, {
+			name:    "acknowledgements come too late",
+			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpAck, 3, 10, true) },
+			want:    pass, says: lines{"failed client requests (ack"},
+		}, {
 			name:    "pulls time out now and then",
 			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpPull, 3, 10, false) },
 			want:    pass,

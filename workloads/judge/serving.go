@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"rmqbench/results"
+	"rmqbench/workloads/driver"
 )
 
 // EndState is what the run has found out about the target after the load.
@@ -98,10 +99,11 @@ func (r *review) neverRecovered(clients, broker string) bool {
 }
 
 // rejectsConsumers reports whether the target has rejected the consumers until the end, for a reason that does not pass.
-// After a fault, a broker also does that until the next heartbeat of a client has registered its group again.
+// After a fault, a broker also does that until the next heartbeat of a client has registered its group again. A correct
+// broker rejects acknowledgements that come after the invisible time.
 func (r *review) rejectsConsumers() bool {
-	k := r.consumerFailure()
-	return k != nil && k.Permanent && len(r.judge.expectedFaults(r.Run.Outages)) == 0
+	isRejection := func(k ClientError) bool { return k.Permanent && k.Op != driver.OpAck && k.Persists() && r.lastsUntilEnd(&k) }
+	return slices.ContainsFunc(r.ClientErrors, isRejection) && len(r.judge.expectedFaults(r.Run.Outages)) == 0
 }
 
 // probeOf returns the sends of the probe to a broker. results.Unattributed stands for all that should serve at the end.

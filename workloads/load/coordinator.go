@@ -274,7 +274,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	m.End = end
 	m.Groups = groups
 	m.Receiving = co.receiving
-	m.CannotRead = !co.canReadBack() || driver.IsSetupError(readErr)
+	m.CannotRead = !co.canReadBack() || isDenied(readErr)
 	m.Expired = errors.Is(readErr, errExpired)
 	if isReadFailure(readErr) {
 		m.ReadBackErr = readErr

@@ -114,6 +114,7 @@ func TestEvidenceOfLoss(t *testing.T) {
 		{"only sent", load, noAnomaly, reads, "PASS, lost 0, unaccounted 0"},
 		{"only sent, and discarded", load, lose, reads, "FAIL, lost 1, unaccounted 0"},
 		{"only sent, and half read", load, noAnomaly, fails(errors.New("busy")), "INCONCLUSIVE, lost 0, unaccounted 50: make sure"},
+		{"only sent, and the topic is gone", load, noAnomaly, fails(driver.ErrNoTopic), "INCONCLUSIVE, lost 0, unaccounted 50: make sure"},
 		{"only sent, without a reader", load, lose, hasNothing, "PASS, lost 0, unaccounted 100, for sends only"},
 		{"only sent, without the right", load, lose, fails(driver.ErrForbidden), "PASS, lost 0, unaccounted 100, for sends only"},
 

@@ -27,6 +27,8 @@ const (
 	probeSendsPerBroker = 25
 	// maxProbesInFlight keeps a probe from being a burst, which a healthy broker may reject.
 	maxProbesInFlight = 20
+	// maxProbeStarts allows for clients that give up their start after a few seconds, which a slow target can exceed.
+	maxProbeStarts = 3
 )
 
 // inspectBrokers returns the state of the target after the load. unreachable is as in judge.EndState.
@@ -75,7 +77,11 @@ func (co *coordinator) probe(ctx context.Context, n int) (byBroker map[string]ju
 
 	byBroker = map[string]judge.SendCount{}
 	_ = driver.ForEach(ctx, len(groups), maxChecks, func(ctx context.Context, i int) error {
-		if err := co.sendProbes(ctx, groups[i], n, record); err != nil {
+		err := co.sendProbes(ctx, groups[i], n, record)
+		for attempt := 1; err != nil && attempt < maxProbeStarts; attempt++ {
+			err = co.sendProbes(ctx, groups[i], n, record)
+		}
+		if err != nil {
 			co.log.Warn("probing the brokers after the load", "error", err)
 			record(driver.Result{Outcome: driver.Unsent})
 		}
@@ -84,7 +90,8 @@ func (co *coordinator) probe(ctx context.Context, n int) (byBroker map[string]ju
 	return byBroker
 }
 
-// sendProbes sends n messages like those of a producer group, and calls record for each result.
+// sendProbes sends n messages like those of a producer group, and calls record for each result. The error says that
+// the producer did not start.
 func (co *coordinator) sendProbes(ctx context.Context, group, n int, record func(driver.Result)) error {
 	p := &co.plan.Producers[group]
 	topic := co.layout.Topics[p.Topic].Names[0]

@@ -49,8 +49,14 @@ var (
 
 // isReadFailure reports whether an error of readBack means that the target did not serve the read.
 func isReadFailure(err error) bool {
-	isOwnLimit := errors.Is(err, errNoTopicReader) || errors.Is(err, generator.ErrStopped) || driver.IsSetupError(err)
+	isOwnLimit := errors.Is(err, errNoTopicReader) || errors.Is(err, generator.ErrStopped) || isDenied(err)
 	return err != nil && !isOwnLimit && !errors.Is(err, errExpired)
+}
+
+// isDenied reports whether an error of readBack means that the run has no right to read. A topic that no longer exists is
+// the target's failure instead.
+func isDenied(err error) bool {
+	return errors.Is(err, driver.ErrForbidden) || errors.Is(err, driver.ErrUnauthenticated)
 }
 
 // canReadBack reports whether the run has the means to read its topics back.
