@@ -257,7 +257,8 @@ func (s *scenario) canCheck(check string, r *report) bool {
 		return consumed && r.driver == wire.Name
 	case results.KindDisappeared:
 		hasThreshold := slices.ContainsFunc(plan.Thresholds, func(t workloads.Threshold) bool { return t.Metric == check })
-		return consumed && (hasThreshold || !r.overGRPC() && len(r.truth.Anomalies[results.KindOffsetConflict]) > 0)
+		hasConflicts := !r.overGRPC() && len(r.truth.Anomalies[results.KindOffsetConflict]) > 0
+		return consumed && (hasThreshold || hasConflicts || s.fault.anomaly == lose) // each causes a read-back
 	}
 	return consumed
 }

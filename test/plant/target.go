@@ -142,6 +142,7 @@ func (t *target) cluster(r *remoting.Request) {
 func (t *target) runtimeInfo(r *remoting.Request) {
 	r.ReplyJSON(&protocol.KVTable{Table: map[string]string{
 		"brokerVersionDesc": protocol.VersionDesc, "brokerVersion": strconv.Itoa(int(protocol.Version)),
+		"commitLogMaxOffset": "0", "dispatchBehindBytes": "0", // a message is readable as soon as it is stored
 	}})
 }
 

@@ -44,7 +44,8 @@ type Sends struct {
 	SendCount
 	// LastAck and LastError are when the latest send that succeeded, and the latest one that failed, were called, or 0.
 	LastAck, LastError time.Duration
-	// LastErrorEnd is when the latest error became known, or 0.
+	// LastErrorEnd is when the latest rejection arrived, or else when the latest send without a response was called. The
+	// time of a timeout says nothing about the broker.
 	LastErrorEnd time.Duration
 }
 

@@ -48,7 +48,7 @@ func (j *Judge) doubtedBrokers(end *EndState) []string {
 	})
 }
 
-// servedLast reports whether a broker has acknowledged a send that was called after its last error was known, and after the
+// servedLast reports whether a broker has acknowledged a send that was called after its last error, and after the
 // end of its last fault. Concurrent sends may reach the broker in any order.
 func (j *Judge) servedLast(broker string) bool {
 	h := j.historyOf(broker)
@@ -102,7 +102,9 @@ func (r *review) neverRecovered(clients, broker string) bool {
 // After a fault, a broker also does that until the next heartbeat of a client has registered its group again. A correct
 // broker rejects acknowledgements that come after the invisible time.
 func (r *review) rejectsConsumers() bool {
-	isRejection := func(k ClientError) bool { return k.Permanent && k.Op != driver.OpAck && k.Persists() && r.lastsUntilEnd(&k) }
+	isRejection := func(k ClientError) bool {
+		return k.Permanent && k.Op != driver.OpAck && k.Persists() && r.lastsUntilEnd(&k)
+	}
 	return slices.ContainsFunc(r.ClientErrors, isRejection) && len(r.judge.expectedFaults(r.Run.Outages)) == 0
 }
 

@@ -173,7 +173,10 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	at := now.Sub(l.stripe.start)
 	if r.Outcome.IsError() {
 		t.LastError = max(t.LastError, at-service)
-		t.LastErrorEnd = max(t.LastErrorEnd, at)
+		t.LastErrorEnd = max(t.LastErrorEnd, t.LastError)
+		if !r.Outcome.Unknown() {
+			t.LastErrorEnd = max(t.LastErrorEnd, at)
+		}
 	} else {
 		t.LastAck = max(t.LastAck, at-service)
 	}
