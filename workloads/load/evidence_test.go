@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,6 +32,19 @@ func (a readingAdmin) Messages(_ context.Context, _ string, f func(*driver.Recei
 		f(r)
 	}
 	return a.err
+}
+
+// slowAdmin fails its first read.
+type slowAdmin struct {
+	readingAdmin
+	hasFailed *atomic.Bool
+}
+
+func (a slowAdmin) Messages(ctx context.Context, topic string, f func(*driver.Received)) error {
+	if !a.hasFailed.Swap(true) {
+		return context.DeadlineExceeded
+	}
+	return a.readingAdmin.Messages(ctx, topic, f)
 }
 
 // readingClient is the admin client of a client-only run. The broker has dispatched its first messages only.
@@ -86,6 +100,7 @@ func TestEvidenceOfLoss(t *testing.T) {
 	fails := func(err error) func(*target) driver.Admin {
 		return func(tg *target) driver.Admin { return readingAdmin{fakeAdmin{t: tg}, err} }
 	}
+	failsOnce := func(tg *target) driver.Admin { return slowAdmin{reads(tg).(readingAdmin), new(atomic.Bool)} }
 	hasOnlyLag := func(tg *target) driver.Admin { return fakeAdmin{t: tg} }
 	hasNothing := func(*target) driver.Admin { return nil }
 	readsAsClient := func(dispatched int64) func(*target) driver.Admin {
@@ -113,6 +128,7 @@ func TestEvidenceOfLoss(t *testing.T) {
 
 		{"only sent", load, noAnomaly, reads, "PASS, lost 0, unaccounted 0"},
 		{"only sent, and discarded", load, lose, reads, "FAIL, lost 1, unaccounted 0"},
+		{"only sent, and one read times out", load, noAnomaly, failsOnce, "PASS, lost 0, unaccounted 0"},
 		{"only sent, and half read", load, noAnomaly, fails(errors.New("busy")), "INCONCLUSIVE, lost 0, unaccounted 50: make sure"},
 		{"only sent, and the topic is gone", load, noAnomaly, fails(driver.ErrNoTopic), "INCONCLUSIVE, lost 0, unaccounted 50: make sure"},
 		{"only sent, without a reader", load, lose, hasNothing, "PASS, lost 0, unaccounted 100, for sends only"},

@@ -34,6 +34,8 @@ const (
 	offsetRangeTimeout = 5 * time.Second
 	readStallTimeout   = time.Minute
 
+	// maxReadAttempts keeps one slow response from leaving a run without proof.
+	maxReadAttempts = 3
 	// minReadBackRate is the rate in bytes per second at which an external cluster may be read back, if the load was slower.
 	minReadBackRate = 16 << 20
 	// messageOverhead is added to the size of each message, so that the rate in bytes also bounds the rate of messages.
@@ -193,13 +195,18 @@ func (co *coordinator) sentTopics() (readers map[string]string) {
 	return readers
 }
 
-// forEachSentTopic calls f concurrently for sentTopics, until one call fails.
+// forEachSentTopic calls f concurrently for sentTopics, until one topic has failed. f may be called again for a topic.
 func (co *coordinator) forEachSentTopic(ctx context.Context, f func(ctx context.Context, topic, reader string) error) error {
 	readers := co.sentTopics()
 	topics := slices.Sorted(maps.Keys(readers))
 
 	return driver.ForEach(ctx, len(topics), adminConcurrency, func(ctx context.Context, i int) error {
-		return f(ctx, topics[i], readers[topics[i]])
+		for attempt := 1; ; attempt++ {
+			err := f(ctx, topics[i], readers[topics[i]])
+			if !isReadFailure(err) || attempt == maxReadAttempts || ctx.Err() != nil {
+				return err
+			}
+		}
 	})
 }
 
