@@ -267,8 +267,6 @@ func (f *summarizer) isLost(a *account, v *subscription, q *queueState, sequence
 		return true
 	case f.s.readBack:
 		return sub.consumedAll && f.wasFound(a, sequence)
-	case q != nil && offset > q.highest: // the lag does not include a message that the broker has not dispatched yet
-		return false
 	}
 	return sub.consumedAll && !a.deferred.Has(sequence)
 }
