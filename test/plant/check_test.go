@@ -24,6 +24,9 @@ func (s *scenario) correctReport() *report {
 		OffsetMismatches: new(int64), OffsetConflicts: new(int64),
 		ConsumerOrder: results.ConsumerOrder{SkippedOffsets: new(int64), BackwardSteps: new(int64)},
 	}
+	if s.fault.anomaly == lose { // the run reads back
+		r.run.Ledger.Disappeared = new(int64)
+	}
 	if s.kind != "" {
 		for _, m := range b.Planted {
 			r.run.Ledger.Violations = append(r.run.Ledger.Violations, results.Violation{Kind: s.kind, Producer: m.Producer, Sequence: m.Sequence})
@@ -48,7 +51,7 @@ func TestDifferencesAreSeen(t *testing.T) {
 		"failed":          func(l *results.Ledger) { l.Failed++ },
 		"offsetConflicts": func(l *results.Ledger) { l.OffsetConflicts = new(int64(1)) },
 		"backwardSteps":   func(l *results.Ledger) { l.BackwardSteps = nil },
-		"disappeared":     func(l *results.Ledger) { l.Disappeared = new(int64) },
+		"disappeared":     func(l *results.Ledger) { l.Disappeared = new(int64(1)) },
 		"was not planted": func(l *results.Ledger) {
 			l.Violations = append(l.Violations, results.Violation{Kind: "foreign"})
 		},

@@ -41,6 +41,8 @@ const (
 
 // target is a cluster that exists only in the test's bubble, with planted faults.
 type target struct {
+	keepsNothing bool // no message is stored for a read-back
+
 	rocketmq.Protocol
 
 	service         time.Duration
@@ -169,7 +171,9 @@ func (t *target) take(p *fakeProducer, m *driver.Message) driver.Result {
 		stored.MessageGroup = stored.Key
 	}
 	if what != lose {
-		t.stored = append(t.stored, stored)
+		if !t.keepsNothing {
+			t.stored = append(t.stored, stored)
+		}
 	}
 	t.deliverAs(what, m.Producer, stored)
 	t.mu.Unlock()

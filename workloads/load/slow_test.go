@@ -25,6 +25,7 @@ func TestMemoryStaysFlat(t *testing.T) {
 		t.Skip("takes some seconds")
 	}
 	tg := newTarget()
+	tg.keepsNothing = true
 	cfg := configOf(tg, simplePlan(50, time.Hour))
 	var early, late uint64
 	cfg.Progress = func(s results.Snapshot) {
