@@ -163,17 +163,27 @@ func ledgerLines(rec *results.Record, o tty.Options) []string {
 		parts := append(counts("received", "duplicated", "corrupt"), ledgerCount(l, results.KindGap, ledgerCell(l, rec, "", results.KindGap).Text))
 		return tty.Wrap(l.Sprintf("Ledger: %s", strings.Join(parts, " · ")), o.Columns())
 	}
-	expected, unchecked, known := sum.Unchecked, sum.Unchecked, len(sum.Groups) > 0 && !rec.Recovered
+
+	expected := sum.Unchecked
+	known := len(sum.Groups) > 0 && !rec.Recovered
+	var skipped int64
 	for _, g := range sum.Groups {
-		expected, unchecked, known = expected+g.Expected+g.Unacknowledged+g.Unretried, unchecked+g.Skipped, known && g.Expected >= 0
+		expected += g.Expected + g.Unacknowledged + g.Unretried
+		skipped += g.Skipped
+		known = known && g.Expected >= 0
 	}
+
 	parts := counts("received", "left")
 	if known && expected != sum.Acked && sum.Acked > 0 { // without acknowledgements, nothing is expected
 		parts = slices.Insert(parts, 0, l.Lower(l.Sprintf("Expected"))+" "+locale.Count(expected))
 	}
-	if unchecked > 0 && rec.Run.HasConsumers() {
-		parts = append(parts, ledgerCount(l, "unchecked", locale.Count(unchecked)))
+	if skipped > 0 {
+		parts = append(parts, l.Sprintf("skipped by a rewind %s", locale.Count(skipped)))
 	}
+	if sum.Unchecked > 0 && rec.Run.HasConsumers() {
+		parts = append(parts, ledgerCount(l, "unchecked", locale.Count(sum.Unchecked)))
+	}
+
 	sends := strings.Join(counts("sent", "acked", "failed", "unknown", "rolledBack"), " · ")
 	deliveries := strings.Join(append(parts, counts("lost", "duplicated", "misrouted", "foreign")...), " · ")
 	lines := []string{l.Sprintf("Ledger: %s", strings.Trim(sends+" · "+deliveries, " ·"))}

@@ -249,7 +249,7 @@ func TestCrowdedSummaryKeepsLedgerAndEssentialNotes(t *testing.T) {
 			Groups: []results.GroupLedger{{Expected: 900, Unacknowledged: 10, Received: 800, Left: 100, Lost: 3, Skipped: 7}}}
 		wantAll(t, Summary(rec, tty.Options{}), "were left out", "rmqbench cleanup",
 			"sent 1,000 · acknowledged 900 · failed 50 · unknown 30 · rolled back 20",
-			"expected 910 · received 800 · not consumed 100 · not checked 7 · lost 3")
+			"expected 910 · received 800 · not consumed 100 · skipped by a rewind", "7 · lost 3")
 	}
 }
 

@@ -412,6 +412,11 @@ func (r *Run) Coverage(group, metric string) Coverage {
 	return Checked
 }
 
+// HasOneWaySends reports whether messages were sent without asking for a response. The ledger cannot tell if they are lost.
+func (r *Run) HasOneWaySends() bool {
+	return r.hasOperation(func(o Operation) bool { return o.OneWay > 0 })
+}
+
 // lossCoverage is Coverage for lost messages, if there are none. groups are those that group stands for.
 func (r *Run) lossCoverage(group string, groups []GroupLedger) Coverage {
 	hasUnknownTotal := func(g GroupLedger) bool { return g.Expected < 0 }

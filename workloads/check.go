@@ -162,7 +162,8 @@ func spanOf(root *node, section, name string) span {
 // explainMissing returns an error message if the metric of t needs a feature that the plan lacks.
 func (p *Plan) explainMissing(t Threshold) (message, hint i18n.Message) {
 	in := func(words ...string) bool { return slices.Contains(words, t.Metric) || slices.Contains(words, t.Op) }
-	needsReaders := in("receive", "delivery") || t.Def().Has(results.NeedsConsumers|results.ByGroup)
+	isReadBack := slices.Contains(defaultCounts, t.Metric) && p.canCount(t.Metric)
+	needsReaders := in("receive", "delivery") || (t.Def().Has(results.NeedsConsumers|results.ByGroup) && !isReadBack)
 	switch {
 	case p.ConsumesOnly():
 		return explainNeedsProducers(t)

@@ -135,6 +135,17 @@ func (p *Plan) LimitsErrors(phase, group, broker string) bool {
 	})
 }
 
+// AllowedErrorRate returns the highest share of failed sends that the plan allows in any of its parts.
+func (p *Plan) AllowedErrorRate() float64 {
+	allowed := DefaultErrorRate
+	for _, t := range p.Thresholds {
+		if t.ReplacesDefault && t.Metric == "errorRate" {
+			allowed = max(allowed, t.Value)
+		}
+	}
+	return allowed
+}
+
 // CanViolate reports whether a check of the ledger, named by its metric, applies to the group's messages.
 func (p *Producer) CanViolate(metric string) bool {
 	switch metric {

@@ -222,6 +222,9 @@ func TestSet(t *testing.T) {
 		{"scale", tiny, []string{"scale=60"}, func(p *Plan) bool {
 			return p.Phases[0].Duration == 5*time.Minute && p.Phases[0].Arrivals[0].Rate[0].PerSecond == 500
 		}},
+		{"the implicit drain", tiny + "consumers: {c: }\n", []string{"phases.drain.duration=2m"}, func(p *Plan) bool {
+			return len(p.Phases) == 2 && p.Phases[1].Drain && p.Phases[1].Duration == 2*time.Minute
+		}},
 		{"seed", full, []string{"seed=7"}, func(p *Plan) bool { return p.Seed == 7 }},
 		{"missing section", tiny, []string{"limits.drops=5%"}, func(p *Plan) bool { return p.Limits.DropShare == .05 }},
 		{"size of the default group", tiny, []string{"producers.producer.size.value=2KiB"}, func(p *Plan) bool { return p.Producers[0].Size.A == 2048 }},

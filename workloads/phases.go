@@ -14,6 +14,9 @@ const (
 	maxSegments  = 100_000 // linear segments that approximate an arrival rate
 	defaultDrain = 30 * time.Second
 
+	// DrainName is the name of the drain phase, unless the workload gives it another.
+	DrainName = "drain"
+
 	// MaxMessages bounds the messages of a plan, because the ledger accounts for each
 	// of them.
 	MaxMessages = 100_000_000_000
@@ -50,7 +53,7 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 	o := d.object(n, path, i18n.Sprintf("phase %s", quote(name)), "phase")
 	p := Phase{Name: name}
 	p.Warmup = o.flag("warmup", name == "warm-up" || name == "warmup")
-	p.Drain = o.flag("drain", name == "drain")
+	p.Drain = o.flag("drain", name == DrainName)
 	if p.Warmup && p.Drain {
 		d.Report(o.at, path, i18n.Sprintf("a phase cannot be `warmup` and `drain`"), i18n.Sprintf("leave one out"))
 		p.Warmup, p.Drain = false, false
@@ -112,7 +115,7 @@ func (d *decoder) addDrain() {
 		return
 	}
 
-	name := "drain"
+	name := DrainName
 	if _, taken := d.phaseAt[name]; taken {
 		name = "final-drain"
 	}

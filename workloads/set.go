@@ -144,7 +144,9 @@ func (s *setter) expandShorthand(n *node, k int) {
 // intoMapping sets or descends into the key of a mapping.
 func (s *setter) intoMapping(n *node, k int) {
 	part := s.parts[k]
-	if k == 1 && !namedSections[s.parts[0]].IsZero() && n.Index(part) < 0 && len(n.Entries) > 0 {
+	isNewName := k == 1 && !namedSections[s.parts[0]].IsZero() && n.Index(part) < 0 && len(n.Entries) > 0
+	isImplicitDrain := s.parts[0] == "phases" && part == DrainName // a workload may have one without writing it
+	if isNewName && !isImplicitDrain {
 		s.d.Report(s.partSpan(k), s.path(k), i18n.Sprintf("there is no %s %s", namedSections[s.parts[0]], quote(part)),
 			didYouMean(part, n.Keys()))
 		return

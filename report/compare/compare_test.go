@@ -830,3 +830,22 @@ func TestFailedRunIsNotDropped(t *testing.T) {
 		}
 	}
 }
+
+func TestHeadlineDoesNotFavourBrokerThatIsDown(t *testing.T) {
+	t.Parallel()
+	fast := reporttest.RunsWithP99("b", 2, 5, 5.1, 4.9, 5, 5.05)
+	for _, rec := range fast {
+		rec.Run.Thresholds = []results.Threshold{{Expression: "outage.unrecovered == 0"}}
+		rec.Run.Unrecovered = []string{"broker-a"}
+	}
+
+	c, err := New(append(reporttest.RunsWithP99("a", 1, reporttest.QuietP99s...), fast...), Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	const want = "A broker did not serve at the end in 5 of 5 runs of b, so the metrics do not show which is better."
+	if _, word, sentence := c.conclusion(); word != "FAIL" || sentence != want {
+		t.Errorf("%s: %s", word, sentence)
+	}
+}

@@ -97,14 +97,20 @@ func (c *Comparison) conclusion() (mark, word, sentence string) {
 		mark, word = "✗", string(results.ResultFail)
 		sentence = c.l.Paragraph(c.l.Sprintf("Checks failed in %s.", where), sentence)
 	}
+	if where := c.listRunsWhere(neverRecovered); where != "" { // a broker that rejects every send has short latencies
+		sentence = c.l.Sprintf("A broker did not serve at the end in %s, so the metrics do not show which is better.", where)
+	}
 	if harm := c.describeViolations(); len(harm) > 0 {
-		mark, word, sentence = "✗", c.l.Sprintf("Messages lost"), c.l.Paragraph(append(harm, sentence)...)
+		mark, word = "✗", c.l.Sprintf("Messages lost")
+		sentence = c.l.Paragraph(append(harm, sentence)...)
 		if c.sumByVariant(lostOf) == "" {
 			word = c.l.Sprintf("Messages corrupt")
 		}
 	}
 	return mark, word, sentence
 }
+
+func neverRecovered(r *results.Run) bool { return failed(r) && len(r.Unrecovered) > 0 }
 
 // metricConclusion compares the variants in the headline metric.
 func (c *Comparison) metricConclusion() (mark, word, sentence string) {

@@ -105,6 +105,9 @@ func (g *Gate) describePass() string {
 	if slices.ContainsFunc(g.judged, func(r *results.Record) bool { return r.Run.Verdict.SendsOnly }) {
 		return g.l.Paragraph(present.SendsOnly(g.l), sentence)
 	}
+	if slices.ContainsFunc(g.judged, func(r *results.Record) bool { return r.Run.HasOneWaySends() }) {
+		return g.l.Paragraph(sentence, g.l.Sprintf("Messages that were sent one-way were not checked for loss."))
+	}
 	return sentence
 }
 

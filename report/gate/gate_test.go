@@ -336,3 +336,18 @@ func TestAskedPercentile(t *testing.T) {
 		t.Errorf("%v against %v", m.now, m.Numbers())
 	}
 }
+
+func TestPassMentionsOneWaySends(t *testing.T) {
+	t.Parallel()
+	for _, oneWay := range []int64{0, 100} {
+		recs := seriesOfRuns(t, 3, 1, func(_ int, r *results.Run) { r.Phases[0].Operations[0].OneWay = oneWay })
+		g, err := New(recs, nil, Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if text := g.Markdown(); strings.Contains(text, "one-way were not checked") != (oneWay > 0) {
+			t.Errorf("%d one-way sends: %s", oneWay, text)
+		}
+	}
+}

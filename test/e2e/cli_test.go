@@ -252,7 +252,7 @@ func TestKilledBroker(t *testing.T) {
 	c.awaitLoad(t)
 	signal(t, c.node(t, "broker"), syscall.SIGKILL)
 	c.wait(t, 99)
-	c.wantStderrLine(t, "threshold failed", "not serving at the end: broker-a")
+	c.wantStderrLine(t, "threshold failed", "broker-a did not serve at the end")
 	rec := c.wantPartialRecord(t, "one")
 	if cause := rec.Run.Verdict.Reasons[0]; !strings.Contains(cause, "signal 9") || !strings.Contains(cause, "broker-a.log") {
 		t.Errorf("the first reason is %q", cause)

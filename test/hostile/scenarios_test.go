@@ -63,6 +63,8 @@ func consuming(c client) bool   { return c.hasConsumers() }
 func ordered(c client) bool     { return c.mode == "orderly" }
 func reconsuming(c client) bool { return c.mode == "push" || c.mode == "orderly" || c.mode == "pop" }
 
+func sendsOneWay(c client) bool { return !c.usesGRPC() && !ordered(c) }
+
 // namesBrokers reports whether the result of a send names its broker. Over gRPC it does not, so there a planned fault
 // excuses the errors of every broker.
 func namesBrokers(c client) bool { return !c.usesGRPC() }
@@ -132,6 +134,11 @@ var scenarios = []scenario{
 	{name: "withhold-message", harm: withholdMessages(isEarlyMessage), applies: consuming, want: doesNotPass},
 
 	{name: "reject-last-two", harm: rejectSendsAfter(messages - 2), want: failsWithoutAccusation, quick: "wire/push"},
+	{name: "reject-after-load", harm: rejectWhen(isSendAfterLoad), want: failsWithoutAccusation, quick: "grpc/none"},
+	{
+		name: "reject-one-way", harm: rejectSendsAfter(early), adjust: with(oneWay), applies: sendsOneWay,
+		want: failsWithoutAccusation,
+	},
 	{name: "reject-half", harm: rejectHalfAfter(messages / 2), want: failsWithoutAccusation, isVariant: true},
 	{name: "drill-reject-end", harm: rejectSendsAfter(messages - 50), adjust: with(drill), want: failsWithoutAccusation},
 	{name: "drill-reject-half", harm: rejectHalfAfter(messages / 2), adjust: with(drill), want: doesNotPass, isVariant: true},
@@ -189,6 +196,10 @@ func isLaterRead(x *exchange) bool                        { return x.isRead() &&
 func isLaterDelivery(x *exchange) bool                    { return x.isDelivery() && hasBegun(x) }
 func isSendAfterKill(x *exchange) bool                    { return x.isSend() && x.killed }
 
+func isSendAfterLoad(x *exchange) bool {
+	return x.isSend() && x.number == 0 && x.progress() == messages
+}
+
 // isSendToOtherDuringKill selects the first 30 messages that the surviving broker gets after the kill.
 func isSendToOtherDuringKill(x *exchange) bool {
 	return x.killed && x.number > 0 && x.link.broker == "broker-b" && len(x.harmed) < 30
@@ -202,6 +213,7 @@ func mediumDrain(w *workload) { w.drain["duration"] = "15s" }
 
 func shortTimeout(w *workload)  { w.producer["timeout"] = "1s" }
 func mediumTimeout(w *workload) { w.producer["timeout"] = "10s" }
+func oneWay(w *workload)        { w.producer["oneWay"] = true }
 func drill(w *workload)         { w.file["drill"] = true }
 
 // strictOrder gives each key of an ordered producer many messages, and forbids disorder.

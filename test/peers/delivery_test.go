@@ -24,10 +24,14 @@ var deliveryCases = []testCase{
 	{name: "Close commits", run: testCloseCommits},
 	{name: "a failed message comes again", run: testRedelivery},
 	{name: "a failed message outlasts its member", run: testHandover},
+	{name: "wrong password", run: testWrongPassword},
+}
+
+// declineCases are for the drivers whose members own their queues. A member that pops cannot decline a message.
+var declineCases = []testCase{
 	{name: "a declined message stays, push", run: testDeclined(driver.Push)},
 	{name: "a declined message stays, pull", run: testDeclined(driver.Pull)},
 	{name: "a declined message stays, orderly", run: testDeclined(driver.Orderly)},
-	{name: "wrong password", run: testWrongPassword},
 }
 
 var errHandler = errors.New("the handler failed")
@@ -172,10 +176,6 @@ func firstDeliveries(all []driver.Received) (bodies []string) {
 // testDeclined checks that the next member gets a declined message, and that the driver has not treated it as a failure.
 func testDeclined(mode driver.Mode) func(*fixture) {
 	return func(f *fixture) {
-		if f.pops() {
-			f.Skip("a member that pops cannot decline a message")
-		}
-
 		f.createTopic(1, driver.TypeNormal)
 		c := f.createGroup(driver.ConsumerConfig{Mode: mode, MaxReconsume: 3})
 		declining, declined := c, make(chan struct{}, 100)

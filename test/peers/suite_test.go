@@ -55,7 +55,7 @@ func runSuite(t *testing.T, s *subject) {
 	pprof.Do(t.Context(), pprof.Labels("suite", label), func(context.Context) {
 		var all errgroup.Group
 		all.SetLimit(12)
-		for _, c := range slices.Concat(adminCases, deliveryCases, featureCases) {
+		for _, c := range s.listCases(t) {
 			all.Go(func() error { s.runCase(t, c); return nil })
 		}
 		_ = all.Wait()
@@ -66,6 +66,19 @@ func runSuite(t *testing.T, s *subject) {
 	t.Run("no goroutine is left", func(t *testing.T) {
 		harness.Eventually(t, func() error { return findGoroutines(label, s.daemons) })
 	})
+}
+
+// listCases returns the cases that apply to the driver and can run at the same time.
+func (s *subject) listCases(t *testing.T) (all []testCase) {
+	all = slices.Concat(adminCases, deliveryCases, featureCases)
+	t.Run("log in", func(t *testing.T) {
+		f := &fixture{T: t, subject: s}
+		f.driver, f.admin = f.login(password)
+		if !f.pops() {
+			all = append(all, declineCases...)
+		}
+	})
+	return all
 }
 
 // findGoroutines returns an error with a goroutine that has inherited a label, unless it is one of the daemons.

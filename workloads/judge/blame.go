@@ -16,16 +16,49 @@ const busyShare = 0.8
 // newClientGaps has, for each gap of the workload's clients, the gap of a new client, which has no stale route.
 var newClientGaps = map[string]string{results.GapClient: results.GapServer, results.GapConsume: results.GapRead}
 
+// longestOutages has the clients and the gap of a new client for each metric that is the longest of some outages.
+var longestOutages = map[string]struct{ clients, newClientGap string }{
+	"outage.max":           {results.Producers, results.GapServer},
+	"outage.consumers.max": {results.Consumers, results.GapRead},
+}
+
+// holdsForNewClients reports whether a threshold on the length of outages would hold for clients without a stale route.
+// Only the probes of a planned fault show how long those would wait.
+func (c *Case) holdsForNewClients(t workloads.Threshold) bool {
+	metric, isOfOutages := longestOutages[t.Metric]
+	if !isOfOutages {
+		gap, isKnown := c.Run.LongestGap(t.Fault, newClientGaps[t.Metric])
+		return isKnown && t.Holds(gap)
+	}
+
+	hasLongOutage := false
+	for _, o := range c.Run.Outages {
+		wasShort := !o.Open && t.Holds(float64(o.Millis)*1000)
+		if o.Clients != metric.clients || wasShort {
+			continue
+		}
+
+		f := c.Run.FaultOf(o)
+		if f == nil {
+			return false
+		}
+		if gap, isKnown := f.Length(metric.newClientGap); !isKnown || !t.Holds(gap) {
+			return false
+		}
+		hasLongOutage = true
+	}
+	return hasLongOutage
+}
+
 // blame returns whose fault a refuted threshold is, if it is not the generator's.
 func (c *Case) blame(t workloads.Threshold) results.Party {
-	newClientGap, isKnown := c.Run.LongestGap(t.Fault, newClientGaps[t.Metric])
 	dependsOnHandlers := isOfDeliveries(t) || t.Def().Scope == results.OfPhase || t.Metric == "lag.max"
 	isLimited := func(g workloads.Consumer) bool { return c.handlersLimit(&g, t) }
 
 	switch {
 	case t.Metric == "resent", t.Metric == "copies":
 		return results.PartyClient
-	case isKnown && t.Holds(newClientGap):
+	case c.holdsForNewClients(t):
 		return results.PartyClient
 	case t.Metric == results.KindOutOfOrder && !c.hasOrderlyDisorder(t.Group):
 		return results.PartyClient
@@ -86,13 +119,13 @@ func (r *review) survivesDisturbance(t workloads.Threshold, value float64) bool 
 	case t.Default, t.Metric == "errorRate", t.Op != "" && math.IsInf(value, 1):
 		return r.lateDrops() == 0
 	case t.Unit == "us":
-		return !t.Holds(value - float64(r.longestDelay().Microseconds()))
+		return !t.Holds(value - float64(r.longestGeneratorDelay().Microseconds()))
 	}
 	return false
 }
 
-// longestDelay returns the most that the generators can have added to a time.
-func (r *review) longestDelay() (d time.Duration) {
+// longestGeneratorDelay returns the most that the generators can have added to a time.
+func (r *review) longestGeneratorDelay() (d time.Duration) {
 	for _, g := range r.Generators {
 		lateness := time.Duration(g.Lateness.Max) * time.Microsecond
 		d = max(d, max(lateness, g.Interference.GC.Longest)+g.ClockStep)

@@ -3,6 +3,7 @@ package judge_test
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
@@ -15,7 +16,7 @@ const (
 	withRewind  = "phases: {load: {duration: 10s, arrivals: 200/s, events: [{at: 5s, rewind: {group: billing, back: 2s}}]}}\n"
 
 	isLost      = "refuted lost == 0: 50. Blame the target"
-	notConsumed = "unknown lost == 0: 0, but 50 not delivered. Advice: "
+	notConsumed = "unknown lost == 0: 0, but 50 not accounted for. Advice: "
 	longerDrain = "give the drain phase more time"
 )
 
@@ -28,6 +29,22 @@ func TestLoss(t *testing.T) {
 		{name: "acknowledged messages are discarded", happens: lose50, want: fail, says: lines{isLost}},
 		{name: "messages have not arrived yet", happens: leave50, want: inconclusive, says: lines{notConsumed + longerDrain}},
 		{
+			name: "the messages are not due yet", workload: "phases: {load: {duration: 9s, arrivals: 200/s}, rest: {drain: true}}",
+			happens: func(w *world) { leave50(w); w.LongestDelay = time.Minute },
+			want:    inconclusive, says: lines{notConsumed + longerDrain + "…--set phases.rest.duration=120s"},
+		}, {
+			name:    "a request fails in the last moment, which does not explain the missing messages",
+			happens: func(w *world) { leave50(w); w.ClientErrors = failingRequests(driver.OpPull, 9, 10, false) },
+			want:    inconclusive, says: lines{notConsumed + longerDrain, "failed client requests (pull)"},
+		}, {
+			name: "all deliveries have just arrived, and messages without a subscriber cannot be read back",
+			happens: func(w *world) {
+				w.Run.Ledger.Unchecked = 50
+				w.Receiving = true
+				w.CannotRead = true
+			},
+			want: inconclusive, says: lines{notConsumed + "let the run read its messages back"},
+		}, {
 			name:    "some messages are lost, and others have not arrived",
 			happens: func(w *world) { lose50(w); leave50(w) },
 			want:    fail, says: lines{isLost},

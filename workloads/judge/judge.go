@@ -139,14 +139,14 @@ func (c *Case) evaluateCount(t workloads.Threshold) evaluation {
 		return e
 	}
 
-	longerDrain := i18n.Coded("advice.longerDrain", "give the drain phase more time")
+	longerDrain := c.adviseLongerDrain(0)
 	notReached, _ := l.Value(t.Group, "notReached")
 	isOpaque := func(name string) bool { return t.Group == "" || t.Group == name }
 	switch {
 	case t.Metric == results.KindLost && slices.ContainsFunc(l.GroupsWithUnknownTotal(), isOpaque):
 		return unknown(t, i18n.Coded("actual.opaqueFilter", "not known: only the broker can evaluate an SQL filter"), i18n.None)
 	case t.Metric == results.KindLost && !t.Holds(float64(n+l.Unaccounted(t.Group))):
-		return unknown(t, i18n.Coded("actual.unaccounted", "%s, but %s not delivered", e.Message(), i18n.Count(l.Unaccounted(t.Group))), longerDrain)
+		return unknown(t, describeUnaccounted(e.Message(), l.Unaccounted(t.Group)), longerDrain)
 	case t.Metric == results.KindNotReplayed && !t.Holds(float64(n+notReached)):
 		return unknown(t, i18n.Coded("actual.notReplayed", "%s, but %d had not been replayed when the run ended", e.Message(), notReached), longerDrain)
 	case t.Metric == results.KindOffsetMismatch && l.OffsetsCompared < l.Received: // it is a sample by design
@@ -154,6 +154,23 @@ func (c *Case) evaluateCount(t workloads.Threshold) evaluation {
 			e.Message(), i18n.Count(l.OffsetsCompared), i18n.Count(l.Received)))
 	}
 	return e
+}
+
+// describeUnaccounted adds to the number of lost messages how many were neither delivered nor read back.
+func describeUnaccounted(lost i18n.Message, n int64) i18n.Message {
+	return i18n.Coded("actual.unaccounted", "%s, but %s not accounted for", lost, i18n.Count(n))
+}
+
+// adviseLongerDrain proposes a drain that is twice as long as the plan's, plus the longest delay of a message.
+func (c *Case) adviseLongerDrain(longestDelay time.Duration) i18n.Message {
+	drain := workloads.Phase{Name: workloads.DrainName, Duration: time.Minute / 2}
+	if i := slices.IndexFunc(c.Plan.Phases, func(p workloads.Phase) bool { return p.Drain }); i >= 0 {
+		drain = c.Plan.Phases[i]
+	}
+
+	seconds := math.Ceil((2*drain.Duration + longestDelay).Seconds())
+	return i18n.Coded("advice.longerDrain", "give the drain phase more time, such as with --set phases.%s.duration=%ds",
+		drain.Name, int64(seconds))
 }
 
 // value returns the value and the text of a metric that is no count of the ledger. ok is false without samples.

@@ -12,8 +12,8 @@ import (
 
 const (
 	tooManyErrors = "refuted send.errorRate <= 1%…Blame the target"
-	brokerAIsDown = "refuted outage.unrecovered == 0: 1; not serving at the end: broker-a. Blame the target"
-	targetIsDown  = "refuted outage.unrecovered == 0: 1; not serving at the end: the target. Blame the target"
+	brokerAIsDown = "refuted outage.unrecovered == 0: 1; broker-a did not serve at the end…Blame the target"
+	targetIsDown  = "refuted outage.unrecovered == 0: 1; the target did not serve at the end…Blame the target"
 	brokerAUnseen = "unknown outage.unrecovered == 0: not known whether broker-a served at the end. Advice: let the run go on"
 
 	needsLongerLoad = "unknown send.errorRate <= 1%…Advice: let the load go on for longer"
@@ -33,7 +33,7 @@ func TestErrors(t *testing.T) {
 	tell(t, []story{
 		{
 			name: "a healthy run",
-			want: pass, omits: "a probe was sent",
+			want: pass,
 			says: lines{"proven send.count > 0", "proven send.errorRate <= 1%: 0…%.", "proven lost == 0", "has unrecovered []"},
 		}, {
 			name:    "1% of the sends fail",
@@ -88,7 +88,6 @@ func TestPlannedFaults(t *testing.T) {
 			name:    "the broker recovers two seconds after its fault",
 			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, 6, 100) },
 			want:    pass, says: lines{"proven send.errorRate <= 1%…not counting the errors during faults (400)"},
-			omits: "a probe was sent",
 		}, {
 			name: "the user's own threshold counts the errors of a fault", workload: "thresholds: [send.errorRate <= 5%]",
 			happens: func(w *world) { killA(w, 2, 4) },
@@ -149,7 +148,7 @@ func TestPlannedFaults(t *testing.T) {
 		}, {
 			name:    "the client cannot name the broker of the errors during the fault",
 			happens: func(w *world) { w.fault(brokerA, 2, 4); failWithoutBroker(w, 2, 5) },
-			want:    pass, omits: "a probe was sent",
+			want:    pass,
 		}, {
 			name:    "errors without a broker come back after the recovery",
 			happens: func(w *world) { w.fault(brokerA, 2, 4); failWithoutBroker(w, 2, 4); failWithoutBroker(w, 7, 8) },
@@ -180,13 +179,13 @@ func TestPlannedFaults(t *testing.T) {
 			happens: func(w *world) {
 				killA(w, 2, 4)
 				w.reject(brokerA, 4, theEnd, 30)
-				w.probe[brokerA] = judge.SendCount{All: 50, Failed: 15}
+				w.probe[brokerA] = judge.SendCount{All: 50, Failed: 5}
 			},
 			want: fail, says: lines{tooManyErrors},
 		}, {
 			name:    "errors go on after the fault, and the run may not probe",
 			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, theEnd, 30); w.probe = nil },
-			want:    fail, says: lines{tooManyErrors},
+			want:    fail, says: lines{tooManyErrors, brokerAUnseen},
 		}, {
 			name: "the fault could not be injected",
 			happens: func(w *world) {
@@ -225,6 +224,15 @@ func TestDrills(t *testing.T) {
 			happens: func(w *world) { w.outage(results.Consumers, brokerA, 2, 4); w.reject(brokerA, 2, 4, 50) },
 			want:    fail, says: lines{tooManyErrors},
 		}, {
+			name: "a stall ends within an interval, whose errors may all be the stall's", workload: "drill: true",
+			happens: func(w *world) {
+				w.outage(results.Producers, brokerA, 2, 4)
+				w.change(brokerA, 3, 4, func(b *batch) { b.errorsAt = 800 * ms })
+				w.reject(brokerA, 3, 4, 50)
+				w.silence(brokerA, 4, theEnd)
+			},
+			want: pass,
+		}, {
 			name: "there are errors long after a stall that caused none", workload: "drill: true",
 			happens: func(w *world) { w.outage(results.Producers, brokerA, 2, 4); w.reject(brokerA, 7, 8, 50) },
 			want:    fail, says: lines{tooManyErrors},
@@ -250,13 +258,88 @@ func failingRequests(op driver.Op, from, to int, isPermanent bool) []judge.Clien
 
 func TestServingAtTheEnd(t *testing.T) {
 	const pullErrors = "failed client requests (pull): 7"
+	const allowsAnyErrors = "thresholds: [{threshold: send.errorRate <= 100%, replacesDefault: true}]"
+	leaveNameServerDown := func(w *world) {
+		w.faults = append(w.faults, span{noBroker, 5, theEnd})
+		w.probe = map[string]judge.SendCount{noBroker: {All: 100, Failed: 100}}
+	}
 	lastSendFails := func(w *world) {
 		w.change(brokerA, 9, theEnd, func(b *batch) { b.SendCount = judge.SendCount{All: 1, Failed: 1} })
 	}
 	tell(t, []story{
+		{name: "the last send fails, but a new producer is served", happens: lastSendFails, want: pass},
 		{
-			name: "the last send fails, but a new producer is served", happens: lastSendFails, want: pass,
-			says: lines{"a probe was sent"},
+			name:    "the broker begins to reject after the load",
+			happens: func(w *world) { w.staysDown(brokerA, 10) },
+			want:    fail, says: lines{brokerAIsDown, "50 of the 100 sends of a new producer failed"},
+		}, {
+			name:    "the broker rejects half of the sends after the load",
+			happens: func(w *world) { w.probe[brokerA] = judge.SendCount{All: 50, Failed: 25} },
+			want:    fail, says: lines{brokerAIsDown},
+		}, {
+			name:    "a few sends of the probe fail",
+			happens: func(w *world) { w.probe[brokerA] = judge.SendCount{All: 50, Failed: 3} },
+			want:    pass, omits: "new producer",
+		}, {
+			name: "the plan allows the errors of the probe", workload: allowsAnyErrors,
+			happens: func(w *world) { w.probe[brokerA] = judge.SendCount{All: 50, Failed: 49} },
+			want:    pass,
+		}, {
+			name: "no plan allows a broker to reject everything", workload: allowsAnyErrors,
+			happens: func(w *world) { w.staysDown(brokerA, 10) },
+			want:    fail, says: lines{brokerAIsDown},
+		}, {
+			name:    "half of the probe fails, and the client does not say where",
+			happens: func(w *world) { w.probe[noBroker] = judge.SendCount{All: 100, Failed: 100} },
+			want:    fail, says: lines{targetIsDown},
+		}, {
+			name: "the probe fails on one of many brokers, and the client does not say where",
+			happens: func(w *world) {
+				w.probe = map[string]judge.SendCount{brokerB: {All: 450}, noBroker: {All: 50, Failed: 50}}
+			},
+			want: fail, says: lines{brokerAIsDown},
+		}, {
+			name:    "the probe does not reach a broker that has served the load",
+			happens: func(w *world) { delete(w.probe, brokerA) },
+			want:    pass,
+		}, {
+			name:    "the plan leaves the name server down",
+			happens: func(w *world) { leaveNameServerDown(w) },
+			want:    pass,
+		}, {
+			name:    "the plan leaves the name server down, and a broker has had no send since",
+			happens: func(w *world) { leaveNameServerDown(w); w.silence(brokerA, 5, theEnd) },
+			want:    inconclusive, says: lines{brokerAUnseen},
+		}, {
+			name: "the plan leaves a broker down, and the driver names none",
+			happens: func(w *world) {
+				w.brokers = []string{noBroker}
+				w.fault(brokerA, 5, theEnd)
+				w.reject(noBroker, 5, theEnd, 50)
+				w.probe = map[string]judge.SendCount{noBroker: {All: 100, Failed: 50}}
+			},
+			want: pass,
+		}, {
+			name: "one-way sends show nothing, and the run may not probe", workload: "producers: {shop: {oneWay: true}}",
+			happens: func(w *world) { w.oneWay = true; w.probe = nil; w.backlog = 100 },
+			want:    inconclusive,
+			says:    lines{"unknown outage.unrecovered == 0…Advice: add a producer group that waits", "sent one-way"},
+		}, {
+			name:    "the last send succeeds among many that fail, and the run may not probe",
+			happens: func(w *world) { w.reject(brokerA, 9, theEnd, 10); w.probe = nil },
+			want:    inconclusive, says: lines{brokerAUnseen},
+		}, {
+			name:    "there were errors long before the end, and the run may not probe",
+			happens: func(w *world) { w.reject(brokerA, 2, 3, 15); w.probe = nil },
+			want:    pass,
+		}, {
+			name:    "the last send fails after many that succeed, and the run may not probe",
+			happens: func(w *world) { w.perSecond = 1000; lastSendFails(w); w.probe = nil },
+			want:    inconclusive, says: lines{brokerAUnseen},
+		}, {
+			name:    "the broker has had no send since its fault, and the run may not probe",
+			happens: func(w *world) { w.fault(brokerA, 2, 4); w.silence(brokerA, 3, theEnd); w.probe = nil },
+			want:    inconclusive, says: lines{brokerAUnseen},
 		},
 		{
 			name:    "the broker fails in the last moment",
@@ -275,7 +358,7 @@ func TestServingAtTheEnd(t *testing.T) {
 		}, {
 			name:    "one node has died, and another is in doubt",
 			happens: func(w *world) { lastSendFails(w); w.probe = nil; w.End.Down = []string{"namesrv-1"} },
-			want:    fail, says: lines{"not serving at the end: namesrv-1. Blame the target", "has unrecovered [namesrv-1]"},
+			want:    fail, says: lines{"namesrv-1 did not serve at the end. Blame the target", "has unrecovered [namesrv-1]"},
 		}, {
 			name:    "the broker gets no send after its fault",
 			happens: func(w *world) { w.fault(brokerA, 2, 4); w.silence(brokerA, 2, theEnd); w.staysDown(brokerA, 2) },
@@ -302,7 +385,7 @@ func TestServingAtTheEnd(t *testing.T) {
 				w.brokers = []string{noBroker}
 				w.change(noBroker, 9, theEnd, func(b *batch) { b.SendCount = judge.SendCount{All: 1, Failed: 1} })
 			},
-			want: pass, says: lines{"a probe was sent"},
+			want: pass,
 		}, {
 			name:    "consumers wait until the end, and a new reader fails too",
 			happens: func(w *world) { w.outage(results.Consumers, brokerA, 5, theEnd); w.ReadBackErr = errors.New("timeout") },

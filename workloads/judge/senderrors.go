@@ -8,21 +8,27 @@ import (
 	"rmqbench/workloads"
 )
 
-// minRecoverySends is how many sends in a row must succeed for a broker to have recovered from a fault. A single success
+// A broker has recovered from a fault when that many sends in a row have succeeded, and none has failed for that long. Less
 // proves too little, because another client may still be sending to the former master.
-const minRecoverySends = 20
+const (
+	minRecoverySends = 20
+	minRecoveryTime  = time.Second
+)
 
 // SendCount counts messages whose sends have ended.
 type SendCount struct {
 	All, Failed int64
 	// LateDrops is the part of Failed that was dropped while the generator was behind its schedule.
 	LateDrops int64
+	// OneWay is the part of All that was sent without asking for a response.
+	OneWay int64
 }
 
 func (c *SendCount) add(o SendCount) {
 	c.All += o.All
 	c.Failed += o.Failed
 	c.LateDrops += o.LateDrops
+	c.OneWay += o.OneWay
 }
 
 func (c SendCount) succeeded() int64   { return c.All - c.Failed }
@@ -42,7 +48,7 @@ type Sends struct {
 	Phase         *workloads.Phase
 	Group, Broker string
 	SendCount
-	// LastAck and LastError are when the latest send that succeeded, and the latest one that failed, were called, or 0.
+	// LastAck and LastError are when the latest acknowledged send and the latest failed send were called, or 0.
 	LastAck, LastError time.Duration
 	// LastErrorEnd is when the latest rejection arrived, or else when the latest send without a response was called. The
 	// time of a timeout says nothing about the broker.
@@ -58,6 +64,19 @@ type fault struct {
 // affects reports whether the fault can cause errors on a broker. An error without a broker may be on any broker.
 func (f fault) affects(broker string) bool {
 	return f.broker == results.Unattributed || f.broker == broker || broker == results.Unattributed
+}
+
+// lastChange returns when the fault ended, or when it began if it still lasts.
+func (f fault) lastChange() time.Duration {
+	if f.to == never {
+		return f.from
+	}
+	return f.to
+}
+
+// hasLastingFault reports whether a planned fault that can cause errors on a broker is not over.
+func (j *Judge) hasLastingFault(broker string) bool {
+	return slices.ContainsFunc(j.faults, func(f fault) bool { return f.affects(broker) && f.to == never })
 }
 
 // sendHistory has the sends to one broker. Its memory grows only with the intervals that have errors.
@@ -89,6 +108,18 @@ func (h *sendHistory) add(in sendInterval, lastFaultEnd time.Duration) {
 	h.intervals = append(h.intervals, in)
 }
 
+// latestSends returns the sends of the fewest last intervals that have minRecoverySends acknowledgements, without those
+// that were sent one-way.
+func (h *sendHistory) latestSends() (sum SendCount) {
+	for _, in := range slices.Backward(h.intervals) {
+		sum.add(SendCount{All: in.all.All - in.all.OneWay, Failed: in.all.Failed})
+		if sum.succeeded() >= minRecoverySends {
+			break
+		}
+	}
+	return sum
+}
+
 // excuse says how far a fault explains the errors of an interval. The values are in ascending order.
 type excuse int
 
@@ -109,21 +140,23 @@ func (h *sendHistory) excuses(f fault) []excuse {
 		case in.to <= f.from:
 		case in.from < f.to, in.lastError < f.to:
 			all[i] = excused
-		case recovery == len(h.intervals):
+		case recovery == never:
 			all[i] = awaitingRecovery
-		case in.lastError < h.intervals[recovery].firstEnd: // a send from before the recovery may time out after it
+		case in.lastError < recovery: // a send from before the recovery may time out after it
 			all[i] = excused
 		}
 	}
 	return all
 }
 
-// recoveryFrom returns the index of the interval in which the broker recovered from a fault, or the number of intervals. One
-// success is enough if the fault has caused no error.
-func (h *sendHistory) recoveryFrom(f fault) int {
+// recoveryFrom returns when the broker recovered from a fault, or never. One success is enough if the fault has caused no
+// error.
+func (h *sendHistory) recoveryFrom(f fault) time.Duration {
 	var inARow int64
+	var since time.Duration
 	needed := int64(1)
-	for i, in := range h.intervals {
+
+	for _, in := range h.intervals {
 		if in.to > f.from && in.all.Failed > 0 {
 			needed = minRecoverySends
 		}
@@ -131,12 +164,13 @@ func (h *sendHistory) recoveryFrom(f fault) int {
 		inARow += in.all.succeeded()
 		if in.from < f.to || !in.all.isHealthy() {
 			inARow = 0
+			since = in.to
 		}
-		if inARow >= needed {
-			return i
+		if inARow >= needed && in.to >= since+minRecoveryTime {
+			return max(in.firstEnd, since+minRecoveryTime)
 		}
 	}
-	return len(h.intervals)
+	return never
 }
 
 // errorAccount divides the errors that the default check covers by their excuses.
@@ -180,9 +214,6 @@ func (a *errorAccount) count(excuses ...excuse) SendCount {
 	return sum
 }
 
-// awaitsRecovery reports whether the load has ended with errors of a broker that had not recovered from a fault.
-func (a *errorAccount) awaitsRecovery() bool { return a.byExcuse[awaitingRecovery].Failed > 0 }
-
 // HasSendsTo reports whether the driver has named a broker in the result of a send.
 func (j *Judge) HasSendsTo(broker string) bool { return j.sends[broker] != nil }
 
@@ -215,6 +246,10 @@ func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond 
 func (j *Judge) AddInterval(in Interval) {
 	var total SendCount
 	byBroker := map[string]sendInterval{results.Unattributed: {}}
+	for broker := range j.sends { // a time without sends has no errors, and so counts towards a recovery
+		byBroker[broker] = sendInterval{}
+	}
+
 	for _, s := range in.Sends {
 		total.add(s.SendCount)
 		own := byBroker[s.Broker]

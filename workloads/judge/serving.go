@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"rmqbench/results"
+	"rmqbench/results/i18n"
+	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )
 
@@ -15,16 +17,17 @@ type EndState struct {
 	Unrouted []string // brokers that have left the route
 	// Unreachable means that a broker did not respond to the last queries of the run.
 	Unreachable bool
-	// Probe has the sends of a new producer, by broker. It is nil if the run has sent no probe.
+	// Probe has the sends of a new producer, by broker. It is nil if the run may not send any.
 	Probe map[string]SendCount
 }
 
-// NeedsProbe reports whether the sends of the load leave a doubt that every broker serves. It returns the number of brokers
-// that a probe has to reach. The run must have ended, and all its sends must have been added.
-func (j *Judge) NeedsProbe(outages []results.Outage, end *EndState) (brokers int, needs bool) {
-	errors := j.accountErrors(j.expectedFaults(outages))
-	return len(j.brokers(end)), errors.awaitsRecovery() || len(j.doubtedBrokers(end)) > 0
-}
+// probeMargin is by how much the error rate of a probe may exceed the rate that the plan allows. A probe is a small sample,
+// in which a broker with the allowed rate must not fail by chance.
+const probeMargin = 0.2
+
+// CountBrokers returns the number of brokers that a probe has to reach. The run must have ended, and all its sends must
+// have been added.
+func (j *Judge) CountBrokers(end *EndState) int { return len(j.brokers(end)) }
 
 // brokers returns the brokers that the load has used, or results.Unattributed if the driver has named none.
 func (j *Judge) brokers(end *EndState) []string {
@@ -38,40 +41,23 @@ func (j *Judge) brokers(end *EndState) []string {
 	return slices.Compact(all)
 }
 
-// doubtedBrokers returns the brokers that should serve at the end, but of which the load does not prove that.
-func (j *Judge) doubtedBrokers(end *EndState) []string {
-	return slices.DeleteFunc(j.brokers(end), func(broker string) bool {
-		if slices.Contains(end.LeftDown, broker) {
-			return true
-		}
-		return !end.Unreachable && !slices.Contains(end.Unrouted, broker) && j.servedLast(broker)
-	})
-}
-
-// servedLast reports whether a broker has acknowledged a send that was called after its last error, and after the
-// end of its last fault. Concurrent sends may reach the broker in any order.
-func (j *Judge) servedLast(broker string) bool {
-	h := j.historyOf(broker)
-	endsLater := func(f fault) bool { return f.affects(broker) && f.to > h.lastAck }
-
-	lastErrorEnd := max(h.lastErrorEnd, j.historyOf(results.Unattributed).lastErrorEnd)
-	return h.lastAck >= lastErrorEnd && !slices.ContainsFunc(j.faults, endsLater)
-}
-
 // judgeServing returns the nodes and brokers that are proven not to serve at the end, and those of which that is not known.
 // A run that was stopped early has had no chance to see a recovery, so it proves only the death of a node.
 func (r *review) judgeServing() (down, unknown []string) {
 	down = slices.Clone(r.End.Down)
+	brokers := r.judge.brokers(&r.End)
 	if r.wasStopped() {
-		return down, r.judge.brokers(&r.End)
+		return down, brokers
 	}
 
-	for _, broker := range r.judge.doubtedBrokers(&r.End) {
-		switch {
-		case r.probeOf(broker).succeeded() > 0:
-		case r.End.Probe != nil, r.neverRecovered(results.Producers, broker):
+	if r.probeHasUnattributedErrors() && !r.judge.hasLastingFault(results.Unattributed) { // they count against all together
+		brokers = append(brokers, results.Unattributed)
+	}
+	for _, broker := range brokers {
+		switch r.acceptsSends(broker) {
+		case results.Refuted:
 			down = append(down, broker)
-		default:
+		case results.Unknown:
 			unknown = append(unknown, broker)
 		}
 	}
@@ -90,6 +76,65 @@ func (r *review) judgeServing() (down, unknown []string) {
 		down = append(down, results.Unattributed)
 	}
 	return down, unknown
+}
+
+// acceptsSends checks that a broker accepts sends at the end, or need not. The probe decides that. The last sends of the
+// load stand in for a probe that was not sent, or has not reached the broker.
+func (r *review) acceptsSends(broker string) results.State {
+	if slices.Contains(r.End.LeftDown, broker) {
+		return results.Proven
+	}
+
+	probe := r.probeOf(broker)
+	if r.judge.hasLastingFault(broker) { // such as that of a name server, which explains any error of a new producer
+		if probe.succeeded() > 0 || r.servedLast(broker) {
+			return results.Proven
+		}
+		return results.Unknown
+	}
+
+	switch {
+	case probe.succeeded() > 0 && probe.errorRate() <= r.Plan.AllowedErrorRate()+probeMargin:
+		return results.Proven
+	case probe.All > 0, r.probeHasUnattributedErrors():
+		return results.Refuted
+	case r.servedLast(broker):
+		return results.Proven
+	case r.End.Probe != nil, r.neverRecovered(results.Producers, broker):
+		return results.Refuted
+	}
+	return results.Unknown
+}
+
+// servedLast reports whether the load has left no doubt that a broker serves. The broker must have acknowledged a send that
+// was called after its last error and its last fault, because concurrent sends may reach it in any order. One success is
+// no proof if it is among many errors.
+func (r *review) servedLast(broker string) bool {
+	if r.End.Unreachable || slices.Contains(r.End.Unrouted, broker) {
+		return false
+	}
+	if r.Plan.ConsumesOnly() {
+		return true
+	}
+
+	h := r.judge.historyOf(broker)
+	lastErrorEnd := max(h.lastErrorEnd, r.judge.historyOf(results.Unattributed).lastErrorEnd)
+	isLater := func(f fault) bool { return f.affects(broker) && f.lastChange() > h.lastAck }
+	hasLaterTrouble := lastErrorEnd > h.lastAck || slices.ContainsFunc(r.judge.faults, isLater)
+
+	return h.lastAck > 0 && !hasLaterTrouble && h.latestSends().errorRate() <= r.Plan.AllowedErrorRate()
+}
+
+func (r *review) probeHasUnattributedErrors() bool {
+	return r.End.Probe[results.Unattributed].Failed > 0
+}
+
+// adviseOnServing returns the one step that would show whether the brokers serve at the end.
+func (r *review) adviseOnServing() i18n.Message {
+	if slices.ContainsFunc(r.Plan.Producers, func(p workloads.Producer) bool { return p.OneWay }) {
+		return i18n.Coded("advice.responses", "add a producer group that waits for responses, or let the run create its topics")
+	}
+	return i18n.Coded("advice.longerRun", "let the run go on for longer")
 }
 
 func (r *review) neverRecovered(clients, broker string) bool {

@@ -86,9 +86,6 @@ func describe(w *world) (findings, details lines) {
 	if w.Run.Verdict.SendsOnly {
 		findings = append(findings, "for sends only")
 	}
-	if w.End.Probe != nil {
-		details = append(details, "a probe was sent")
-	}
 	if w.Run.Unrecovered != nil {
 		details = append(details, fmt.Sprint("run.json has unrecovered ", w.Run.Unrecovered))
 	}

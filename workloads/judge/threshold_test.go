@@ -187,6 +187,18 @@ func TestBlame(t *testing.T) {
 	kill := func(gaps map[string]int64, open ...string) func(*world) {
 		return func(w *world) { w.Run.Faults = []results.Fault{{Action: "kill", Gap: gaps, Open: open}} }
 	}
+	const (
+		limitsOutages   = "thresholds: [outage.max <= 5s]"
+		outageIsTooLong = "refuted outage.max <= 5s…Blame the target"
+	)
+	addOutage := func(w *world, o results.Outage) {
+		if w.Run.OutageTotals == nil {
+			w.Run.OutageTotals = map[string]results.OutageTotals{}
+		}
+		one := results.OutageTotals{Count: 1, MaxMillis: o.Millis, Open: o.Open}
+		w.Run.OutageTotals[o.Clients] = w.Run.OutageTotals[o.Clients].Plus(one)
+		w.Run.Outages = append(w.Run.Outages, o)
+	}
 	tell(t, []story{
 		{
 			name:     "a new client is served soon, but the workload's client is not",
@@ -197,6 +209,38 @@ func TestBlame(t *testing.T) {
 			name: "no client is served again", workload: withKill + "thresholds: [kill.client <= 5s]",
 			happens: kill(map[string]int64{"server": 8000}, "client"),
 			want:    fail, says: lines{"refuted kill.client <= 5s: an outage that did not end. Blame the target"},
+		}, {
+			name:     "a new consumer is served soon, but the workload's consumers are not",
+			workload: withKill + "thresholds: [kill.consume <= 5s, outage.consumers.max <= 5s]",
+			happens: func(w *world) {
+				kill(map[string]int64{"read": 2000, "consume": 30_000})(w)
+				addOutage(w, results.Outage{Clients: results.Consumers, Millis: 30_000, Fault: new(0)})
+				addOutage(w, results.Outage{Clients: results.Consumers, Millis: 1000})
+				addOutage(w, results.Outage{Clients: results.Producers, Millis: 9000})
+			},
+			want: fail, says: lines{"refuted kill.consume <= 5s…the client", "refuted outage.consumers.max <= 5s…the client"},
+		}, {
+			name: "a new producer waits as long as the workload's producers", workload: withKill + limitsOutages,
+			happens: func(w *world) {
+				kill(map[string]int64{"server": 8000})(w)
+				addOutage(w, results.Outage{Clients: results.Producers, Millis: 8000, Fault: new(0)})
+			},
+			want: fail, says: lines{outageIsTooLong},
+		}, {
+			name: "no new producer has watched the fault", workload: withKill + limitsOutages,
+			happens: func(w *world) {
+				kill(map[string]int64{})(w)
+				addOutage(w, results.Outage{Clients: results.Producers, Millis: 8000, Fault: new(0)})
+			},
+			want: fail, says: lines{outageIsTooLong},
+		}, {
+			name: "an outage without a fault does not end", workload: withKill + limitsOutages,
+			happens: func(w *world) {
+				kill(map[string]int64{"server": 2000})(w)
+				addOutage(w, results.Outage{Clients: results.Producers, Millis: 8000, Fault: new(0)})
+				addOutage(w, results.Outage{Clients: results.Producers, Millis: 1000, Open: true})
+			},
+			want: fail, says: lines{outageIsTooLong},
 		}, {
 			name: "the handlers of one group are too slow",
 			workload: busyBilling + "thresholds: [billing.receive.p99 <= 5ms, audit.receive.p99 <= 5ms, " +

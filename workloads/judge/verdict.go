@@ -27,8 +27,11 @@ type Evidence struct {
 	Expired     bool
 
 	Groups []GroupEvidence // by consumer group
-	// Receiving means that messages were still arriving when the drain ended. It affects only the advice.
+	// Receiving means that messages were still arriving when the drain ended, and LongestDelay is how long the brokers may
+	// hold back a message. Both affect only the advice.
 	Receiving    bool
+	LongestDelay time.Duration
+
 	Backlogs     []Backlog // by phase of the run
 	ClientErrors []ClientError
 
@@ -206,8 +209,7 @@ func (r *review) evaluate(index int, t workloads.Threshold) evaluation {
 	case t.Metric == results.KindLost && whole.Open && !whole.inapplicable:
 		whole.Advice = r.adviseOnLoss(t.Group)
 	case t.Metric == results.KindLost && whole.Passed && r.unreadSkips(t.Group) > 0:
-		actual := i18n.Coded("actual.unaccounted", "%s, but %s not delivered", whole.Message(), i18n.Count(r.unreadSkips(t.Group)))
-		return unknown(t, actual, r.adviseOnLoss(t.Group))
+		return unknown(t, describeUnaccounted(whole.Message(), r.unreadSkips(t.Group)), r.adviseOnLoss(t.Group))
 	case t.Metric == "generator.lateness.p99":
 		whole.generatorLag = whole.Miss()
 	case t.Window > 0 && r.canUseWindows(t):
@@ -262,12 +264,15 @@ func (r *review) evaluateServing(t workloads.Threshold) evaluation {
 	down := float64(len(r.Run.Unrecovered))
 	actual := FormatValue(t, down)
 	if down > 0 {
-		actual = i18n.Coded("actual.unrecovered", "%s; not serving at the end: %s", actual, listBrokers(r.Run.Unrecovered))
+		actual = i18n.Coded("actual.unrecovered", "%s; %s did not serve at the end", actual, listBrokers(r.Run.Unrecovered))
+	}
+	if probe := r.probeOf(results.Unattributed); down > 0 && probe.Failed > 0 {
+		actual = i18n.Coded("actual.probeErrors", "%s (%d of the %d sends of a new producer failed)", actual, probe.Failed, probe.All)
 	}
 
 	if t.Holds(down) && !t.Holds(down+float64(len(r.unknownServing))) {
-		return unknown(t, i18n.Coded("actual.servingUnknown", "not known whether %s served at the end", listBrokers(r.unknownServing)),
-			i18n.Coded("advice.longerRun", "let the run go on for longer"))
+		actual = i18n.Coded("actual.servingUnknown", "not known whether %s served at the end", listBrokers(r.unknownServing))
+		return unknown(t, actual, r.adviseOnServing())
 	}
 	return evaluated(t, down, actual)
 }
@@ -294,10 +299,10 @@ func (r *review) adviseOnLoss(group string) i18n.Message {
 		}
 	}
 
-	isLeft := r.Run.Ledger.Left > r.Run.Ledger.LeftAsPlanned
+	isOwed := r.Run.Ledger.Left > r.Run.Ledger.LeftAsPlanned
 	failure := r.consumerFailure()
 	switch {
-	case isLeft && r.Receiving:
+	case isOwed && r.Receiving:
 	case r.ReadBackErr != nil:
 		return i18n.Coded("advice.readBack", "make sure that all brokers can be read after the load, which failed: %v", r.ReadBackErr)
 	case r.Expired:
@@ -308,7 +313,7 @@ func (r *review) adviseOnLoss(group string) i18n.Message {
 		return i18n.Coded("advice.canRead", "let the run read its messages back, which needs --namesrv and the right to "+
 			"subscribe, or give each message a consumer group and time to arrive")
 	}
-	return i18n.Coded("advice.longerDrain", "give the drain phase more time")
+	return r.adviseLongerDrain(r.LongestDelay)
 }
 
 // imbalances lists the counts that do not add up. No behaviour of a target can cause that.

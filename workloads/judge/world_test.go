@@ -73,6 +73,7 @@ type batch struct {
 	judge.Sends
 	second            int
 	timedOut          int64 // of the errors; their sends were called one timeout earlier
+	errorsAt          time.Duration // within the second; default 100 ms
 	service, lateness time.Duration
 }
 
@@ -198,7 +199,7 @@ func (w *world) run() {
 	w.Generators[0].Lateness = lateness
 	w.Run.Generator.Lateness = lateness
 
-	if _, needsProbe := w.Judge.NeedsProbe(w.Run.Outages, &w.End); needsProbe && w.Abort.Reason.IsZero() {
+	if len(w.Plan.Producers) > 0 && w.Abort.Reason.IsZero() {
 		w.End.Probe = w.probe
 	}
 	w.Conclude()
@@ -258,13 +259,15 @@ func (w *world) send(sends judge.Sends, second int) batch {
 
 	// The errors of a second come before its successes.
 	if b.Failed > 0 {
-		b.LastError = seconds(second) + 100*ms
+		b.LastError = seconds(second) + cmp.Or(b.errorsAt, 100*ms)
 		b.LastErrorEnd = b.LastError
 	}
 	if b.timedOut > 0 {
 		b.LastError -= w.Plan.Producers[0].Timeout
 	}
-	if b.acked() > 0 {
+	if w.oneWay {
+		b.OneWay = b.acked()
+	} else if b.acked() > 0 {
 		b.LastAck = seconds(second) + 900*ms
 	}
 	return b

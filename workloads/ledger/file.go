@@ -14,7 +14,7 @@ import (
 
 // The ledger's file (results.LedgerFile) is rewritten during the run, so that it survives a crash of the generator:
 //
-//	8 bytes   "RMQBLDG6"; the digit is the version
+//	8 bytes   "RMQBLDG7"; the digit is the version
 //	…         the state, in the order of the code methods below
 //	4 bytes   CRC-32C of all preceding bytes, big-endian
 //
@@ -22,7 +22,7 @@ import (
 // or 0, and sets are as appendSet writes them. Fields that are coded from new(...) are no longer used.
 const (
 	fileMagicPrefix = "RMQBLDG"
-	fileMagic       = fileMagicPrefix + "6"
+	fileMagic       = fileMagicPrefix + "7"
 )
 
 const maxFileSize = 4 << 30
@@ -153,7 +153,7 @@ func (q *queueState) code(c coder) {
 		codeSets(c, &w.used, new(SequenceSet))
 	})
 	codeList(c, &q.rewinds, func(r *rewind) {
-		codeInts(c, &r.event, &r.from, &r.to)
+		codeInts(c, &r.event, &r.from, &r.to, &r.position)
 		codeBool(c, &r.pending)
 		codeSets(c, &r.replayed, &r.fresh)
 	})

@@ -321,7 +321,7 @@ func (w *worker) applyReceipt(e *receipt) (done bool) {
 		if !sender.abandoned {
 			e.flags = e.flags&^isCorrupt | isForeign
 		}
-	case v.subscriber.match != nil && v.filtered.Has(e.sequence):
+	case (v.subscriber.match != nil || e.flags.has(isCorrupt)) && v.filtered.Has(e.sequence):
 		e.flags |= isForeign | isMisrouted
 	}
 	switch ahead := e.at > w.holdAfter; {

@@ -276,6 +276,9 @@ func (q *queueState) takeCause(offset int64) cause {
 	for i := len(q.rewinds) - 1; i >= 0; i-- {
 		r := &q.rewinds[i]
 		if r.from <= offset && offset < r.to && !r.fresh.Has(offset) && r.replayed.Add(offset) {
+			if i == len(q.rewinds)-1 {
+				r.position = offset
+			}
 			if r.pending {
 				return causePendingRewind
 			}

@@ -46,14 +46,12 @@ func (a *account) recordSend(sequence, n int64) {
 	a.next, a.gaps = next, a.gaps+next-a.next-n
 }
 
-// filterOut records that the subscriber should not receive a message. SQL exclusions go into a separate set, because
-// the tag of a delivery does not show whether an SQL filter excludes the message.
+// filterOut records that the subscriber should not receive a message. A delivery alone does not always show that: the
+// filter may be SQL, or the message may be corrupt.
 func (v *subscription) filterOut(seq int64) {
 	v.seen.Add(seq)
 	v.highest = max(v.highest, seq)
-	if v.subscriber.match != nil {
-		v.filtered.Add(seq)
-	}
+	v.filtered.Add(seq)
 }
 
 func (v *subscription) isMissing(seq int64) bool { return seq > v.highest || !v.seen.Has(seq) }

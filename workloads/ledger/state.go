@@ -65,6 +65,9 @@ type rewind struct {
 	event    int64
 	from, to int64
 	pending  bool // from is not known yet
+	// position is the offset that was replayed last, until the next rewind. The highest replayed offset would say too much,
+	// because a delivery that was in progress at the rewind, or that comes after the next, looks like a replay.
+	position int64
 	replayed SequenceSet
 	fresh    SequenceSet // first delivered after the rewind, including offsets beyond to
 }
@@ -222,7 +225,7 @@ type subscription struct {
 	subscriberIndex int64 // index of state.subscribers
 	// seen has the messages that were received or filtered out.
 	seen           SequenceSet
-	filtered       SequenceSet // subset of seen: excluded by the SQL filter
+	filtered       SequenceSet // subset of seen: excluded by the filter
 	retryAllowed   SequenceSet // the handler failed, so one retry may arrive
 	pendingRetries SequenceSet // the handler failed, and nothing has arrived since
 	dead           SequenceSet // found in the dead letter queue

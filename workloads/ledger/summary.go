@@ -16,7 +16,8 @@ func (s *state) summarize() results.Ledger {
 		f.addAccount(a)
 	}
 	for i, v := range s.subscribers {
-		if f.addQueues(i, v); s.consumesOnly() {
+		f.addQueues(i, v)
+		if s.consumesOnly() {
 			f.addConsumption(i, &v.consumption)
 		}
 	}
@@ -243,7 +244,8 @@ func (f *summarizer) takeSkip(v *subscription, q *queueState, sequence, offset i
 	}
 
 	wasSent := v.sentAtRewind == nil || sequence < *v.sentAtRewind
-	if offset >= 0 || !wasSent || f.unclaimed[v.subscriberIndex] == 0 || v.pendingRetries.Has(sequence) {
+	isInNoQueue := f.s.readAll && v.account.unread.Has(sequence)
+	if offset >= 0 || !wasSent || isInNoQueue || f.unclaimed[v.subscriberIndex] == 0 || v.pendingRetries.Has(sequence) {
 		return false
 	}
 	f.unclaimed[v.subscriberIndex]--
@@ -265,8 +267,9 @@ func (f *summarizer) isLost(a *account, v *subscription, q *queueState, sequence
 		return false
 	case q != nil && offset >= 0 && q.highest > offset+maxOvertaking:
 		return true
-	case f.s.readBack:
-		return sub.consumedAll && f.wasFound(a, sequence)
+	case f.s.readBack: // the lag leaves out a message that its broker has not dispatched to the queue yet
+		isOvertaken := q != nil && offset >= 0 && q.highest > offset && !a.deferred.Has(sequence)
+		return sub.consumedAll && (isOvertaken || f.wasFound(a, sequence))
 	}
 	return sub.consumedAll && !a.deferred.Has(sequence)
 }
@@ -296,30 +299,34 @@ func (f *summarizer) addQueues(sub int, v *subscriber) {
 				})
 			}
 			g.NotReplayed += missed
-			g.NotReached += q.countNotReplayed(i, true, nil) - missed
+			if i == len(q.rewinds)-1 { // a later rewind has replaced what the others still owed
+				g.NotReached += q.countNotReplayed(i, true, nil) - missed
+			}
 		}
 	}
 }
 
 // countNotReplayed counts the offsets that rewind i should have replayed but did not, and calls f for each offset unless
-// f is nil. If all is false or a later rewind exists, only offsets more than maxOvertaking below the highest replayed
-// offset count. If a later rewind exists, offsets below both its target and the highest replayed offset count too.
-func (q *queueState) countNotReplayed(i int, all bool, f func(offset int64)) (n int64) {
+// f is nil. isOver says that the subscriber has consumed everything. Otherwise, and if a later rewind exists, only offsets
+// that the replay has passed count.
+func (q *queueState) countNotReplayed(i int, isOver bool, f func(offset int64)) (n int64) {
 	r := &q.rewinds[i]
 	if r.pending {
 		return 0
 	}
-	end := r.to
-	if i+1 < len(q.rewinds) {
-		passed := r.highestReplayed()
-		if next := &q.rewinds[i+1]; !next.pending {
-			passed = min(passed, next.from)
+
+	begin, end := r.from, r.to
+	isLast := i == len(q.rewinds)-1
+	if !isLast || !isOver {
+		passed := r.position - maxOvertaking
+		if !isLast && !q.rewinds[i+1].pending { // no delivery below the next target can be in progress any more
+			passed = max(passed, min(r.position, q.rewinds[i+1].from))
 		}
-		end = min(end, max(passed, r.highestReplayed()-maxOvertaking))
-	} else if !all {
-		end = min(end, r.highestReplayed()-maxOvertaking)
+		begin = r.replayStart()
+		end = min(end, passed)
 	}
-	for from, to := range q.received.RangesFrom(r.from) {
+
+	for from, to := range q.received.RangesFrom(begin) {
 		for o := from; o < min(to, end); o++ {
 			if !r.replayed.Has(o) && !r.fresh.Has(o) {
 				n++
@@ -335,14 +342,16 @@ func (q *queueState) countNotReplayed(i int, all bool, f func(offset int64)) (n 
 	return n
 }
 
-func (r *rewind) highestReplayed() int64 {
-	top := int64(-1)
-	if n := len(r.replayed.pieces); n > 0 {
-		for _, to := range r.replayed.RangesFrom(r.replayed.pieces[n-1].from << pageShift) {
-			top = to - 1
+// replayStart returns the offset from which the replay has certainly proceeded. Until it begins, only the few deliveries
+// that were in progress at the rewind count as replayed, and those may be far ahead.
+func (r *rewind) replayStart() int64 {
+	for lowest := range r.replayed.Ranges() {
+		if lowest-r.from < r.replayed.Len() {
+			return r.from
 		}
+		return lowest
 	}
-	return top
+	return r.to
 }
 
 func (f *summarizer) finish() {

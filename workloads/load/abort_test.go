@@ -91,7 +91,7 @@ func TestDefaultAndPartialChecks(t *testing.T) {
 		{"publish only", publish, between{}, ""},
 		{"stored but rejected", consume + "thresholds: [lost == 0]", between{flushLate, 1, 0, 9}, "send.count > 0, " + errors + ", outage.unrecovered == 0"},
 		{"all errors allowed", publish + loosen("send.errorRate <= 100%"), between{reject, 1, 0, 2}, "send.count > 0"},
-		{"half rejected", consume, between{reject, 2, 0, 9}, errors},
+		{"half rejected", consume, between{reject, 2, 0, 9}, errors + ", outage.unrecovered == 0"},
 		{"a looser threshold adds to the default", consume + "thresholds: [a.send.errorRate <= 60%]", between{reject, 2, 0, 0.9}, errors},
 		{"allowed in the phase", consume + loosen("a.send.errorRate <= 60%"), between{reject, 2, 0, 0.9}, ""},
 		{"allowed in another phase", consume + loosen("b.send.errorRate <= 60%"), between{reject, 2, 0, 0.9}, errors},
@@ -162,7 +162,7 @@ phases: {a: {duration: 4s, arrivals: 20/s}, pause: {duration: 3s, arrivals: 0/s}
 			}
 		}
 	}
-	runPlanted(t, "never back", text, between{reject, 1, 2, 99}, "outage.unrecovered == 0", says("not serving at the end: broker-a"))
+	runPlanted(t, "never back", text, between{reject, 1, 2, 99}, "outage.unrecovered == 0", says("broker-a did not serve at the end"))
 	runPlanted(t, "back in a pause", text, between{reject, 1, 2, 5}, "", says("errors during faults (40)"))
 	runPlanted(t, "allowed", text+loosen("outage.unrecovered <= 1"), between{reject, 1, 2, 99}, "", says("errors during faults (60)"))
 }

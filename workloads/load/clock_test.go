@@ -59,6 +59,10 @@ func TestTargetsClock(t *testing.T) {
 		plan.Producers[0].Delay = workloads.Delay{After: workloads.Dist{Kind: workloads.DistFixed, A: 1e6}, Share: 1}
 		tg.ahead = ahead
 		tg.plant = func(m *driver.Message) anomaly {
+			if string(m.Body) == probeBody {
+				return noAnomaly
+			}
+
 			id, err := payload.ReadIdentity(m.Body)
 			if got := time.Duration(m.DeliverAt.UnixMilli()-id.Due) * ms; err != nil || got != want {
 				t.Errorf("%s ahead: %v, is sent with %s more", ahead, err, got)

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"time"
@@ -285,6 +286,16 @@ func (c *collector) beginFault(broker string) (end func()) {
 
 		c.passSendsToJudge()
 		endFault()
+	}
+}
+
+// followRecovery passes the sends to the judge at short intervals, until ctx ends. The intervals of the timeline are too
+// long to tell the errors of a fault from those that begin soon after the recovery.
+func (c *collector) followRecovery(ctx context.Context) {
+	for clock.Sleep(longRound, ctx.Done()) {
+		c.mu.Lock()
+		c.passSendsToJudge()
+		c.mu.Unlock()
 	}
 }
 

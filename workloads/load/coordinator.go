@@ -256,7 +256,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	groups := co.inspectGroups()
 	readErr := co.readBack(ctx, outages)
 	consumedAll, lagErr := co.fetchFinalLag()
-	end := co.inspectBrokers(ctx, outages, lagErr != nil || isReadFailure(readErr))
+	end := co.inspectBrokers(ctx, lagErr != nil || isReadFailure(readErr))
 
 	m := co.collector.finish(consumedAll)
 	run := m.Run
@@ -274,6 +274,7 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	m.End = end
 	m.Groups = groups
 	m.Receiving = co.receiving
+	m.LongestDelay = co.layout.LongestDelay()
 	m.CannotRead = !co.canReadBack() || isDenied(readErr)
 	m.Expired = errors.Is(readErr, errExpired)
 	if isReadFailure(readErr) {

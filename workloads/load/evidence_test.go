@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
@@ -119,6 +121,7 @@ func TestEvidenceOfLoss(t *testing.T) {
 		{"stored, and still invisible", pop, withhold, reads, "INCONCLUSIVE, lost 0, unaccounted 1: give the drain phase more time"},
 		{"a timer that may be late", timer, lose, reads, "FAIL, lost 0, unaccounted 1"}, // the fake skips its offset
 		{"no lag is left", push, lose, hasOnlyLag, "FAIL, lost 1, unaccounted 0"},
+		{"no lag is left, and the read is denied", push, lose, fails(driver.ErrForbidden), "FAIL, lost 1, unaccounted 0"},
 		{"only idle time", pop, lose, hasNothing, "INCONCLUSIVE, lost 0, unaccounted 1: let the run read its messages back"},
 		{"a failed read", pop, lose, fails(errors.New("busy")), "INCONCLUSIVE, lost 0, unaccounted 1: make sure that all brokers can be read"},
 
@@ -132,7 +135,7 @@ func TestEvidenceOfLoss(t *testing.T) {
 		{"only sent, and half read", load, noAnomaly, fails(errors.New("busy")), "INCONCLUSIVE, lost 0, unaccounted 50: make sure"},
 		{"only sent, and the topic is gone", load, noAnomaly, fails(driver.ErrNoTopic), "INCONCLUSIVE, lost 0, unaccounted 50: make sure"},
 		{"only sent, without a reader", load, lose, hasNothing, "PASS, lost 0, unaccounted 100, for sends only"},
-		{"only sent, without the right", load, lose, fails(driver.ErrForbidden), "PASS, lost 0, unaccounted 100, for sends only"},
+		{"only sent, without the right", load, lose, fails(driver.ErrForbidden), "PASS, lost 0, unaccounted 51, for sends only"},
 
 		{"a client reads everything", load, noAnomaly, readsAsClient(100), "PASS, lost 0, unaccounted 0"},
 		{"a client finds later messages", load, lose, readsAsClient(100), "FAIL, lost 1, unaccounted 0"},
@@ -205,6 +208,7 @@ func TestEveryBrokerServesAtTheEnd(t *testing.T) {
 		{"recovers after the load", "{at: 2s, fault: {kill: a, for: 1s}}", 2, 20, false, "INCONCLUSIVE []"},
 		{"is left down by the plan", "{at: 2s, fault: {kill: a, for: 1h}}", 2, 99, false, "PASS []"},
 		{"fails in the last moment", "", 19.9, 99, false, "FAIL [broker-a]"},
+		{"fails in the drain", "", 20.1, 99, false, "FAIL [broker-a]"},
 		{"fails only the last send", "", 19.97, 20, false, "PASS []"},
 		{"fails the last send to a topic of others", "", 19.97, 20, true, "INCONCLUSIVE []"},
 	} {
@@ -226,4 +230,24 @@ func TestEveryBrokerServesAtTheEnd(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The first probe is a burst, which a broker that limits the rate rejects for the most part.
+func TestRateLimitIsNoFailureToServe(t *testing.T) {
+	t.Parallel()
+	limiter := rate.NewLimiter(10, 5)
+	tg := newTarget()
+	tg.plant = func(*driver.Message) anomaly {
+		if limiter.Allow() {
+			return noAnomaly
+		}
+		return reject
+	}
+
+	cfg := configOf(tg, parsePlan(t, "phases: {a: {duration: 5s, arrivals: 5/s}}"))
+	run(t, cfg, tg, func(r *results.Run) {
+		if r.Result() != results.ResultPass {
+			t.Errorf("%s: %+v", r.Result(), r.Thresholds)
+		}
+	})
 }

@@ -187,6 +187,7 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 		err = errLeftDown
 	} else {
 		endFault()
+		wg.Go(func() { co.collector.followRecovery(excusing) })
 	}
 	co.expectRedelivery(1)
 	co.events.running.Go(func() {

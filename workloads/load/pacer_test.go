@@ -36,7 +36,7 @@ func (copyingProducer) Copies() {}
 
 func (p copyingProducer) Send(m *driver.Message) {
 	p.c.mu.Lock()
-	if len(m.Body) > 0 {
+	if len(m.Body) > 0 && string(m.Body) != probeBody {
 		p.c.arrays[&m.Body[0]] = true
 	}
 	p.c.mu.Unlock()

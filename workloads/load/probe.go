@@ -6,52 +6,102 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"sync"
+	"time"
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/judge"
+	"rmqbench/workloads/load/internal/clock"
 	"rmqbench/workloads/load/internal/generator"
-	"rmqbench/workloads/load/internal/layout"
 	"rmqbench/workloads/payload"
 )
 
-// If the last sends of the load leave a doubt that a broker serves, the fault may be the broker's, or that of a client with a
-// stale route. A probe tells the two apart: a new producer of the run's own driver sends the workload's messages once more.
-// The consumers have left by then, and the messages carry the identity of another run, so they are in no result.
+// After the load, a probe shows whether every broker serves: a new producer of the run's own driver sends small messages of
+// the workload's types. The load itself cannot show that. Its last errors may be those of a client with a stale route, it
+// may get no responses, and it has ended long before a drain does. The consumers have left by the time of the probe, and
+// the read-back is over, so its messages are in no result.
 
 const (
 	// minProbeSends is enough to tell a broker that rejects a few percent of the sends from a healthy one.
 	minProbeSends = 100
-	// probeSendsPerBroker makes it all but certain that queues chosen at random include every broker.
-	probeSendsPerBroker = 25
-	// maxProbesInFlight keeps a probe from being a burst, which a healthy broker may reject.
+	// probeSendsPerBroker makes it all but certain that queues chosen at random give every broker a usable sample.
+	probeSendsPerBroker = 50
+	// maxProbesInFlight keeps a probe from being a burden to the target.
 	maxProbesInFlight = 20
+	// slowProbeTime is the shortest time over which a probe is spread when it is repeated.
+	slowProbeTime = 5 * time.Second
 	// maxProbeStarts allows for clients that give up their start after a few seconds, which a slow target can exceed.
 	maxProbeStarts = 3
+
+	probeBody = "rmqbench checks that this broker accepts messages"
 )
 
+// probeSchedule says how each producer group takes part in a probe.
+type probeSchedule struct {
+	sends    int
+	interval time.Duration // between two sends; 0 if only maxProbesInFlight limits them
+}
+
 // inspectBrokers returns the state of the target after the load. unreachable is as in judge.EndState.
-func (co *coordinator) inspectBrokers(ctx context.Context, outages []results.Outage, unreachable bool) judge.EndState {
-	end := judge.EndState{Down: co.events.down, LeftDown: co.events.leftDown, Unrouted: co.route.absentBrokers(), Unreachable: unreachable}
+func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) judge.EndState {
+	end := judge.EndState{
+		Down: co.events.down, LeftDown: co.events.leftDown, Unrouted: co.route.absentBrokers(), Unreachable: unreachable,
+	}
 	if co.nodeDeath != nil {
 		end.Down = append(end.Down, co.nodeDeath.Target)
 	}
 
-	brokers, needsProbe := co.collector.judge.NeedsProbe(outages, &end)
-	if needsProbe && !co.end.isAborted() {
-		end.Probe = co.probe(ctx, max(minProbeSends, brokers*probeSendsPerBroker))
+	groups := co.probedGroups()
+	if len(groups) == 0 || co.end.isAborted() {
+		return end
 	}
-	if end.Probe != nil && ctx.Err() != nil {
+
+	sends := max(minProbeSends, co.collector.judge.CountBrokers(&end)*probeSendsPerBroker)
+	schedule := probeSchedule{sends: (sends + len(groups) - 1) / len(groups)}
+	end.Probe = co.probe(ctx, groups, schedule)
+
+	// A healthy broker may limit the rate, so the errors of a burst prove nothing. The second probe is no faster than the load.
+	if isAmbiguous(end.Probe) {
+		total, _ := co.collector.ledger.Progress()
+		loadInterval := co.clock.LoadEnd() / time.Duration(max(1, total.Sent))
+		schedule.interval = max(slowProbeTime/time.Duration(sends), loadInterval) * time.Duration(len(groups))
+		end.Probe = co.probe(ctx, groups, schedule)
+	}
+
+	if ctx.Err() != nil {
 		co.end.fail(interrupted(ctx, co.clock.Elapsed()))
 	}
 	return end
 }
 
-// probe sends n messages for each producer group, and returns the results by broker. It uses only topics that the run has
-// created, because others would consume the messages. The result is nil if there is no such topic.
-func (co *coordinator) probe(ctx context.Context, n int) (byBroker map[string]judge.SendCount) {
+// isAmbiguous reports whether a broker may have accepted some sends of a probe, and not others.
+func isAmbiguous(byBroker map[string]judge.SendCount) bool {
+	hasUnattributedErrors := byBroker[results.Unattributed].Failed > 0
+	for _, sends := range byBroker {
+		if sends.Failed < sends.All && (sends.Failed > 0 || hasUnattributedErrors) {
+			return true
+		}
+	}
+	return false
+}
+
+// probedGroups returns the producer groups whose topics the run has created. Others would consume the messages of a probe in
+// any other topic.
+func (co *coordinator) probedGroups() (groups []int) {
+	for i, p := range co.plan.Producers {
+		if slices.Contains(co.created.topics, co.layout.Topics[p.Topic].Names[0]) {
+			groups = append(groups, i)
+		}
+	}
+	return groups
+}
+
+// probe sends messages like those of some producer groups, and returns the results by broker.
+func (co *coordinator) probe(ctx context.Context, groups []int, schedule probeSchedule) map[string]judge.SendCount {
 	var mu sync.Mutex
+	byBroker := map[string]judge.SendCount{}
 	record := func(r driver.Result) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -65,34 +115,25 @@ func (co *coordinator) probe(ctx context.Context, n int) (byBroker map[string]ju
 		byBroker[broker] = count
 	}
 
-	var groups []int
-	for i, p := range co.plan.Producers {
-		if slices.Contains(co.created.topics, co.layout.Topics[p.Topic].Names[0]) {
-			groups = append(groups, i)
-		}
-	}
-	if len(groups) == 0 {
-		return nil
-	}
-
-	byBroker = map[string]judge.SendCount{}
 	_ = driver.ForEach(ctx, len(groups), maxChecks, func(ctx context.Context, i int) error {
-		err := co.sendProbes(ctx, groups[i], n, record)
+		err := co.sendProbes(ctx, groups[i], schedule, record)
 		for attempt := 1; err != nil && attempt < maxProbeStarts; attempt++ {
-			err = co.sendProbes(ctx, groups[i], n, record)
+			err = co.sendProbes(ctx, groups[i], schedule, record)
 		}
 		if err != nil {
 			co.log.Warn("probing the brokers after the load", "error", err)
-			record(driver.Result{Outcome: driver.Unsent})
+			for range schedule.sends {
+				record(driver.Result{Outcome: driver.Unsent})
+			}
 		}
 		return nil // the error is a result of the probe
 	})
 	return byBroker
 }
 
-// sendProbes sends n messages like those of a producer group, and calls record for each result. The error says that
-// the producer did not start.
-func (co *coordinator) sendProbes(ctx context.Context, group, n int, record func(driver.Result)) error {
+// sendProbes sends messages like those of a producer group, and calls record for each result. The error says that the
+// producer did not start.
+func (co *coordinator) sendProbes(ctx context.Context, group int, schedule probeSchedule, record func(driver.Result)) error {
 	p := &co.plan.Producers[group]
 	topic := co.layout.Topics[p.Topic].Names[0]
 	free := make(chan *driver.Message, maxProbesInFlight)
@@ -113,25 +154,36 @@ func (co *coordinator) sendProbes(ctx context.Context, group, n int, record func
 		return err
 	}
 
+	// A broker that does not respond holds each send until its timeout, so the number of sends does not bound the time.
+	timeout := cmp.Or(p.Timeout, driver.DefaultTimeout)
+	limit := 2 * timeout
+	if schedule.interval > 0 {
+		limit = 2 * slowProbeTime
+	}
+	deadline := co.clock.Now().Add(limit)
+
+	body := []byte(probeBody)
 	messages := payload.NewGenerator(co.plan, group)
 	messages.Start = co.clock.Start
 	queues := rand.New(rand.NewPCG(co.plan.Seed, uint64(group)))
-	timeout := cmp.Or(p.Timeout, driver.DefaultTimeout)
-	deadline := co.clock.Now().Add(2 * timeout) // a broker that does not respond holds each send until its timeout
-	for i := 0; i < n && ctx.Err() == nil && co.clock.Now().Before(deadline); i++ {
+	for i := 0; i < schedule.sends && ctx.Err() == nil && co.clock.Now().Before(deadline); i++ {
 		m := <-free
 		m.Intended = co.clock.Now()
 		m.Called = m.Intended
+		m.Body = nil // Fill would overwrite the shared body
 		messages.Fill(m, int64(i), 1)
+		isKeyed := m.Key != ""
+		simplifyProbe(m, co.layout.Proxied)
 
+		m.Body = body
+		m.Key = "probe-" + strconv.Itoa(i) // a proxy chooses the queue of an ordered message by its key
 		m.Topic = topic
 		m.Queue = queues.Int32N(math.MaxInt32) // the driver reduces it modulo the number of queues
 		m.Sequence = int64(i)
-		m.FIFO = p.Ordered && m.Key != "" && co.layout.Proxied
-		m.Request = false // no consumer is left to reply
-		m.OneWay = false
-		payload.StampMessage(m, layout.Hash("probe-"+co.layout.RunID), co.layout.DelayLevels)
+		m.FIFO = isKeyed && p.Ordered && co.layout.Proxied
 		producer.Send(m)
+
+		clock.Sleep(min(schedule.interval, slowProbeTime), ctx.Done())
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, timeout+generator.CloseTimeout)
@@ -140,4 +192,25 @@ func (co *coordinator) sendProbes(ctx context.Context, group, n int, record func
 		co.log.Warn("closing the probe", "error", err)
 	}
 	return nil
+}
+
+// simplifyProbe makes a message of the workload one that gets a response, and that leaves no work for the brokers after the
+// run. It keeps the type of the message where a proxy checks that.
+func simplifyProbe(m *driver.Message, proxied bool) {
+	m.Tag = ""
+	m.Properties = nil
+	m.Request = false // no consumer is left to reply
+	m.OneWay = false
+
+	if m.Transaction != driver.TxNone {
+		m.Transaction = driver.TxCommit
+		m.Check = driver.TxCommit
+	}
+	if !m.DeliverAt.IsZero() {
+		m.DeliverAt = m.Intended
+	}
+	m.DelayLevel = min(m.DelayLevel, 1)
+	if !proxied {
+		m.DelayLevel = 0
+	}
 }

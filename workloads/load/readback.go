@@ -91,7 +91,7 @@ func (co *coordinator) readBack(ctx context.Context, outages []results.Outage) e
 		co.end.fail(interrupted(ctx, co.clock.Elapsed()))
 		err = generator.ErrStopped
 	}
-	if err == nil || isReadFailure(err) { // even a part of the messages shows which of them are safe
+	if read != nil { // even a part of the messages shows which of them are safe
 		co.collector.ledger.RecordReadBack(read)
 	}
 	if co.readFrom == nil {

@@ -11,6 +11,7 @@ import (
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/load/internal/accounting"
 	"rmqbench/workloads/load/internal/clock"
+	"rmqbench/workloads/load/internal/generator"
 )
 
 // rewind resets a group's offsets, tells the ledger which messages to expect again, and waits for them.
@@ -18,6 +19,10 @@ func (co *coordinator) rewind(ctx context.Context, at time.Duration, r *workload
 	g := co.groupOf(r.Group)
 	ev := results.Event{What: "rewind", Group: r.Group, Rewind: &results.Rewind{FirstMillis: -1}}
 	co.startEvent(at, ev, func() (i18n.Message, error) {
+		// The end of the run must not leave a rewind half done, or make it fail, unless the target is slow.
+		ctx, cancel := withGrace(ctx, generator.AbortGrace)
+		defer cancel()
+
 		before, err := co.positions(ctx, g)
 		if err != nil {
 			return i18n.Message{}, i18n.CodedErrorf("rewind.queryFailed", "querying the group's offsets: %w", err)
@@ -43,6 +48,20 @@ func (co *coordinator) rewind(ctx context.Context, at time.Duration, r *workload
 		co.awaitReplay(g, own)
 		return setTo(place, len(set)), nil
 	})
+}
+
+// withGrace returns a context that ends some time after its parent.
+func withGrace(parent context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
+	stop := context.AfterFunc(parent, func() {
+		clock.Sleep(grace, ctx.Done())
+		cancel()
+	})
+
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
 
 func setTo(place i18n.Message, queues int) i18n.Message {

@@ -61,9 +61,16 @@ var regressionSeeds = []uint64{
 
 func TestRegressionSeeds(t *testing.T) {
 	t.Parallel()
-	for _, seed := range regressionSeeds {
+	for _, seed := range slices.Concat(regressionSeeds, hazardRegressionSeeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkSeed(t, seed) })
 	}
+}
+
+// hazardRegressionSeeds have failed since scenarios have had hazards.
+var hazardRegressionSeeds = []uint64{
+	1798720005330, 1798720005341, 1798720005773, 1798730000331, 1798730001388, 1798730004222, 1798740003460, 1798740003606,
+	1798740003995, 1798740004988, 1798740005172, 1798740007927, 1798740008758, 1798740009330, 1798740011001, 1798740012551,
+	1798750001299, 1798750003286, 1798750004665, 1798760002002, 1798760002279, 1798760002351,
 }
 
 func scenarioOf(seed uint64) *scenario {

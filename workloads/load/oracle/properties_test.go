@@ -291,8 +291,8 @@ func (p *properties) planLeavesBrokerDown() bool {
 	return some(p.faults, func(f *fault) bool { return f.failed || f.to >= p.stopped })
 }
 
-// brokerLeftDown describes a broker that did not accept sends in the end, or returns "". The run must have had a reason for
-// doubt: an error, or a fault that it had injected itself.
+// brokerLeftDown describes a broker that the load has used and that did not accept sends in the end, or returns "". A run
+// that may send only its load must have had a reason for doubt: an error, or a fault that it had injected itself.
 func (p *properties) brokerLeftDown() string {
 	fault, _ := p.plannedFault()
 	getsResponses := some(p.producers, func(g *producerGroup) bool { return g.kind != "one-way" })
@@ -305,7 +305,9 @@ func (p *properties) brokerLeftDown() string {
 
 		causedError := some(p.messages, func(m *message) bool { return m.broker == f.broker && m.isError() && f.has(m.arrived) })
 		neverReturned := f.kind != "reject some" && len(p.faults) > 0 && f.broker == fault.broker && f.from <= p.faults[0].to
-		if causedError || (neverReturned && getsResponses) {
+		wasUsed := some(p.messages, func(m *message) bool { return m.broker == f.broker })
+		mayProbe := p.target.admin != "none"
+		if wasUsed && (mayProbe || causedError || (neverReturned && getsResponses)) {
 			return fmt.Sprintf("a broker did not serve in the end: %s (%s)", f.broker, f.kind)
 		}
 	}
@@ -457,6 +459,14 @@ func (p *properties) isProvable() bool {
 	fault, _ := p.plannedFault()
 	needsLoad := p.target.admin == "none" || p.sends("one-way")
 	if len(p.faults) > 0 && needsLoad && p.evidentRecovery(fault.broker) == never {
+		return false
+	}
+
+	isUnconfirmed := func(broker string) bool {
+		sent := where(p.messages, func(m *message) bool { return m.broker == broker })
+		return sent != nil && !some(sent, func(m *message) bool { return m.outcome == "acked" })
+	}
+	if p.target.admin == "none" && some(p.target.brokers, isUnconfirmed) {
 		return false
 	}
 

@@ -31,11 +31,16 @@ func (r *reference) checkMismatches(n node) {
 	may := where(r.receipts, func(d receipt) bool {
 		return r.isFirst(d) && d.attempt == 0 && r.isAcked(d.message) && d.ackedAt != nil
 	})
+	storedTwice := map[*message]bool{}
+	for c, all := range r.byClaim {
+		isCopy := func(o receipt) bool { return o.attempt == 0 && o.place != all[0].place }
+		storedTwice[c.message] = storedTwice[c.message] || some(all, isCopy)
+	}
 	must := where(may, func(d receipt) bool {
 		if d.resent != never && d.place != *d.ackedAt {
 			return false
 		}
-		return d.consumers.filter != "opaque" && !some(r.byClaim[d.claim], func(o receipt) bool { return o.attempt == 0 && o.place != d.place })
+		return d.consumers.filter != "opaque" && !storedTwice[d.message]
 	})
 	mismatches := func(compared []receipt) int {
 		all := map[*message]bool{}

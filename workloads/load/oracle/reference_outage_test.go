@@ -194,7 +194,7 @@ func (r *reference) handoffs(broker string, all []*silence, sends []observation)
 
 func (r *reference) isUnrouted(broker string, tick time.Duration) (unrouted bool) {
 	for _, poll := range r.routes {
-		if r.tick(poll.at) <= tick {
+		if r.tick(poll.at) <= tick && poll.at <= r.stop { // later queries belong to the read-back
 			unrouted = poll.masters[broker] == ""
 		}
 	}

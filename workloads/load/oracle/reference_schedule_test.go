@@ -76,11 +76,18 @@ func (r *reference) checkSchedule() {
 				for ; a.curve != nil && offset < a.expected(p.duration)-1e-5; offset += batch {
 					times = append(times, time.Duration(sort.Search(int(p.duration), func(t int) bool { return a.expected(time.Duration(t)) >= offset })))
 				}
+				if n := len(sends); n == len(times)+1 && from+p.duration-sends[n-1].intended < us { // rounding decides its phase
+					times = append(times, sends[n-1].intended-from)
+					offset += batch
+				}
 				offset -= a.expected(p.duration)
 				r.matchArrivals(n, g, from, times, sends)
 			}
-			if a.trace != nil || p.messages > 0 {
+			switch {
+			case p.messages > 0 && a.yaml != "" && !a.closed:
 				offset = initial
+			case a.trace != nil:
+				offset = max(offset-initial, initial)
 			}
 		}
 	}

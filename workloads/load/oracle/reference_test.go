@@ -124,7 +124,8 @@ func (r *reference) layOutPhases() {
 		if own := where(r.messages, func(m *message) bool { return m.intended >= from }); p.isClosed() && p.messages > 0 && len(own) >= p.messages {
 			slices.SortStableFunc(own, func(a, b *message) int { return int(a.intended - b.intended) })
 			last := slices.MaxFunc(own[:p.messages], func(a, b *message) int { return int(a.done - b.done) })
-			to = min(to, last.done+1+phaseEndLead*time.Duration(min(1, len(r.fleet.clocks))))
+			end := last.done + 1 + phaseEndLead*time.Duration(min(1, len(r.fleet.clocks)))
+			to = min(to, max(end, from+ms)) // no phase is shorter than the unit of its results
 		}
 		r.planned, from = append(r.planned, span{from, to}), to
 	}

@@ -124,8 +124,12 @@ func (r *reference) hadTroubleInTheEnd() bool {
 		return true
 	}
 
-	isSlowerThanTimeout := r.target.spacing > 0 || r.target.shares["rejected"] >= 1
-	return isSlowerThanTimeout || (r.target.admin == "none" && some(r.outages, func(s *silence) bool { return s.b == never }))
+	// Such a target may fail a fifth of the sends of a new producer.
+	var failing float64
+	for _, anomaly := range []string{"unsent", "busy", "rejected", "vanished", "no response", "flush timeout", "slow"} {
+		failing += r.target.shares[anomaly]
+	}
+	return r.target.spacing > 0 || failing >= 0.1 || (r.target.admin == "none" && some(r.outages, func(s *silence) bool { return s.b == never }))
 }
 
 var leadingNumber = regexp.MustCompile(`^([0-9][0-9,]*)(\.[0-9]+)?( ms| s\b)?`)

@@ -221,7 +221,7 @@ func (a *Aggregator) addTally(phase, stream int, broker string, t *recorder.Tall
 		a.interval.sends = append(a.interval.sends, judge.Sends{
 			Phase: &a.timeline.Phases[phase], Group: a.plan.Producers[stream].Name, Broker: broker,
 			SendCount: judge.SendCount{
-				All: n, Failed: t.Errors(), LateDrops: t.LateDrops,
+				All: n, Failed: t.Errors(), LateDrops: t.LateDrops, OneWay: t.Outcomes[driver.OneWay],
 			},
 			LastAck: t.LastAck, LastError: t.LastError, LastErrorEnd: t.LastErrorEnd,
 		})

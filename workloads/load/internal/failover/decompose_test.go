@@ -189,7 +189,7 @@ func TestDecompose(t *testing.T) {
 		},
 		"an orderly stop hands over first": {
 			scenario{dead: 500 * ms, back: never, detected: 600 * ms, elected: 100 * ms, switched: 200 * ms, published: 300 * ms, learned: 500 * ms, end: 5 * time.Second},
-			map[string]int64{"server": 1, "read": 2, "client": 0, "consume": 0},
+			map[string]int64{"server": 1, "read": 3, "client": 0, "consume": 0},
 			map[string]int64{"elected": 101, "switched": 201, "published": 301, "detected": 601},
 		},
 		"killed, and once more": {
@@ -267,6 +267,28 @@ func TestThresholdsOfFaults(t *testing.T) {
 	for i, threshold := range plan.Thresholds {
 		if diff := cmp.Diff(want[i], c.Threshold(threshold), cmpopts.IgnoreFields(results.Threshold{}, "ActualCode", "Advice")); diff != "" {
 			t.Errorf("(-want +got):\n%s", diff)
+		}
+	}
+}
+
+// A frozen broker rejects nothing. When it continues, the response to a read may come before those to the sends.
+func TestFrozenBrokerKeepsReadersWaiting(t *testing.T) {
+	t.Parallel()
+	const thaw = 2 * time.Second
+
+	for _, readComesFirst := range []bool{false, true} {
+		s := newObservations(time.Unix(1000, 0), 100*ms)
+		s.recordProbe(-10*ms, -9*ms, oldMaster, true, nil)
+		s.recordReadable(-8*ms, 1)
+
+		if readComesFirst {
+			s.recordReadable(thaw, 2)
+		}
+		s.recordProbe(0, thaw+ms, oldMaster, true, nil)
+		s.recordReadable(thaw+2*ms, 3)
+
+		if gap, _ := s.newConsumers.mainGap(3*time.Second, never); gap.length() < thaw {
+			t.Errorf("the read comes first: %t: a new consumer waits %s, want %s", readComesFirst, gap.length(), thaw)
 		}
 	}
 }

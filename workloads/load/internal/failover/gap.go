@@ -78,21 +78,29 @@ func (s *gapTracker) addInterval(one interval) {
 	}
 }
 
-func (s *gapTracker) recordRejected(requested, now time.Duration) {
+// addLateWait adds a wait to the intervals that had ended before the wait became known.
+func (s *gapTracker) addLateWait(requested, now time.Duration, rejected bool) {
 	for _, list := range [][]interval{s.firstRejected, s.longest} {
 		for i := range list {
 			if one := &list[i]; requested < one.to && now > one.from {
-				one.requested, one.rejected = min(one.requested, requested), true
+				one.requested = min(one.requested, requested)
+				one.rejected = one.rejected || rejected
 			}
 		}
 	}
+}
+
+func (s *gapTracker) recordRejected(requested, now time.Duration) {
+	s.addLateWait(requested, now, true)
 	if now > s.lastServed {
 		s.waitingSince, s.rejected = min(s.waitingSince, max(requested, s.lastServed)), true
 		s.waitingUntil = max(s.waitingUntil, now)
 	}
 }
 
-func (s *gapTracker) recordWaiting(requested time.Duration) {
+// recordWaiting records at now that a client has been waiting since requested.
+func (s *gapTracker) recordWaiting(requested, now time.Duration) {
+	s.addLateWait(requested, now, false)
 	s.waitingSince, s.waitingUntil = min(s.waitingSince, max(requested, s.lastServed)), never
 }
 

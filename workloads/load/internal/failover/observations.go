@@ -119,7 +119,7 @@ func (s *observations) recordProbe(requested, now time.Duration, addr string, ro
 		return
 	case routed:
 		s.newProducers.recordServed(requested, requested, now)
-		s.newConsumers.recordWaiting(now)
+		s.newConsumers.recordWaiting(requested, now) // a frozen broker has kept the message from its readers too
 	}
 	if now > 0 && !s.switched.seen && addr != s.master {
 		s.switched = transition{seen: true, at: now, notBefore: max(requested-probeInterval, s.lastRejected[addr]), detail: addr}

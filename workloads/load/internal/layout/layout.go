@@ -72,6 +72,20 @@ func (l *Layout) MaxSendTimeout() (d time.Duration) {
 	return d
 }
 
+// LongestDelay returns how long the brokers may hold back a delayed message or a half message of the plan, or 0.
+func (l *Layout) LongestDelay() (longest time.Duration) {
+	for _, p := range l.Plan.Producers {
+		byLevel := l.DelayLevels[min(p.Delay.Level, len(l.DelayLevels)-1)]
+		byTimer := time.Duration(p.Delay.After.UpperBound()) * time.Microsecond
+		longest = max(longest, byLevel, byTimer)
+
+		if p.Transaction.Unknown > 0 {
+			longest = max(longest, l.TransactionCheckDelay())
+		}
+	}
+	return longest
+}
+
 // TransactionCheckDelay is how long a broker may take to check a half message. The broker scans periodically for half
 // messages that are old enough.
 func (l *Layout) TransactionCheckDelay() time.Duration {

@@ -74,8 +74,8 @@ func (s *subscriber) newSilence(from time.Duration) *feedSilence {
 	return p
 }
 
-// patience returns for how long a subscriber may go without deliveries between two waits of one outage.
-func (p *feedSilence) patience() time.Duration {
+// maxDeliveryGap returns for how long a subscriber may go without deliveries between two waits of one outage.
+func (p *feedSilence) maxDeliveryGap() time.Duration {
 	return max(min(p.limit, firstLimit), limitFactor*p.spacing)
 }
 
@@ -242,7 +242,7 @@ func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.
 	ready := s.readyTime(waited)
 	hasWaited := ready >= p.limit && ready*minReadyShare >= waited.length()
 	switch {
-	case refused.length() > 0 && waited.length() > 0 && waited.from-refused.to <= p.patience():
+	case refused.length() > 0 && waited.length() > 0 && waited.from-refused.to <= p.maxDeliveryGap():
 		o.span = refused.join(p.demand)
 	case hasWaited && waited.length() > refused.length():
 		o.span, ofSends = p.demand, sendOutage{}
@@ -253,7 +253,7 @@ func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.
 	}
 
 	stillWaited := o.to == p.demand.to && (hasWaited || o.to > refused.to)
-	endsWithDelivery := p.to-o.to <= p.patience() && (stillWaited || !ofSends.open)
+	endsWithDelivery := p.to-o.to <= p.maxDeliveryGap() && (stillWaited || !ofSends.open)
 	if endsWithDelivery {
 		o.to = p.to
 	}
@@ -281,7 +281,7 @@ func (s *subscriber) refusedIn(p *feedSilence, sends []sendOutage) (refused span
 			}
 
 			// Otherwise the refused messages may have been for other subscribers.
-			isReader := s.readyTime(span{max(p.from, refused.to), both.from}) <= p.patience() || p.to-o.to <= p.patience()
+			isReader := s.readyTime(span{max(p.from, refused.to), both.from}) <= p.maxDeliveryGap() || p.to-o.to <= p.maxDeliveryGap()
 			wasReady := s.readyTime(both) >= min(o.length()/2, minLimit)
 			isUnusual := min(p.to, o.to+p.spacing)-p.from >= limitFactor*p.spacing || both.length() >= max(minLimit, p.spacing)
 			loadHadEnded := o.open && o.lastTried-p.from < limitFactor*p.spacing // sends only waited for their timeouts

@@ -177,7 +177,8 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 		if !r.Outcome.Unknown() {
 			t.LastErrorEnd = max(t.LastErrorEnd, at)
 		}
-	} else {
+	}
+	if r.Outcome == driver.Acked {
 		t.LastAck = max(t.LastAck, at-service)
 	}
 	if !m.OneWay { // without responses, nothing shows when an outage is over
