@@ -303,6 +303,25 @@ func TestServingAtTheEnd(t *testing.T) {
 			happens: func(w *world) { delete(w.probe, brokerA) },
 			want:    pass,
 		}, {
+			name: "the plan leaves one broker down, and the other fails the probe",
+			happens: func(w *world) {
+				w.fault(brokerB, 5, theEnd)
+				w.probe[brokerA] = judge.SendCount{All: 50, Failed: 25}
+			},
+			want: fail, says: lines{brokerAIsDown},
+		}, {
+			name:    "a fault of the other broker comes after the last send, and the run may not probe",
+			happens: func(w *world) { w.silence(brokerA, 3, theEnd); w.fault(brokerB, 5, 6); w.probe = nil },
+			want:    pass,
+		}, {
+			name: "the driver names no broker, the last send fails, and the run may not probe",
+			happens: func(w *world) {
+				w.brokers = []string{noBroker}
+				w.change(noBroker, 9, theEnd, func(b *batch) { b.SendCount = judge.SendCount{All: 1, Failed: 1} })
+				w.probe = nil
+			},
+			want: inconclusive, says: lines{"unknown outage.unrecovered == 0: not known whether the target served"},
+		}, {
 			name:    "the plan leaves the name server down",
 			happens: func(w *world) { leaveNameServerDown(w) },
 			want:    pass,

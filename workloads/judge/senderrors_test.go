@@ -19,3 +19,21 @@ func TestHealthyIntervalsTakeNoMemory(t *testing.T) {
 		t.Errorf("the judge keeps %d intervals", n)
 	}
 }
+
+// A new master may accept sends for a moment, and then reject them until its slave is in sync.
+func TestBriefServiceIsNoRecovery(t *testing.T) {
+	const step = 100 * time.Millisecond
+	var h sendHistory
+	for i := range time.Duration(50) {
+		in := sendInterval{from: i * step, to: (i + 1) * step, firstEnd: (i + 1) * step, all: SendCount{All: 100}}
+		if i != 10 && i < 30 {
+			in.all.Failed = in.all.All
+			in.lastError = in.from
+		}
+		h.add(in, time.Second)
+	}
+
+	if got := h.recoveryFrom(fault{to: time.Second}); got != 4*time.Second {
+		t.Errorf("the broker has recovered after %s, want 4s", got)
+	}
+}

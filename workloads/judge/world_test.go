@@ -72,7 +72,7 @@ type change struct {
 type batch struct {
 	judge.Sends
 	second            int
-	timedOut          int64 // of the errors; their sends were called one timeout earlier
+	timedOut          int64         // of the errors; their sends were called one timeout earlier
 	errorsAt          time.Duration // within the second; default 100 ms
 	service, lateness time.Duration
 }
