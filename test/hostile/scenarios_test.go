@@ -63,7 +63,7 @@ func consuming(c client) bool   { return c.hasConsumers() }
 func ordered(c client) bool     { return c.mode == "orderly" }
 func reconsuming(c client) bool { return c.mode == "push" || c.mode == "orderly" || c.mode == "pop" }
 
-func sendsOneWay(c client) bool { return !c.usesGRPC() && !ordered(c) }
+func sendsOneWay(c client) bool { return consuming(c) && !c.usesGRPC() && !ordered(c) }
 
 // namesBrokers reports whether the result of a send names its broker. Over gRPC it does not, so there a planned fault
 // excuses the errors of every broker.
@@ -75,7 +75,7 @@ func filtersBySQL(c client) bool {
 }
 
 var scenarios = []scenario{
-	{name: "healthy", adjust: with(strictOrder, longDrain), want: passes},
+	{name: "healthy", adjust: with(strictOrder, longDrain), want: passes, quick: "grpc/push"},
 	{name: "healthy-client-only", access: clientOnly, adjust: with(longDrain), want: passes, isVariant: true},
 	{name: "healthy-endpoint", access: endpointOnly, adjust: with(longDrain), want: passes, isVariant: true},
 

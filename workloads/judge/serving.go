@@ -18,7 +18,8 @@ type EndState struct {
 	// Unreachable means that a broker did not respond to the last queries of the run.
 	Unreachable bool
 	// Probe has the sends of a new producer, by broker. It is nil if the run may not send any.
-	Probe map[string]SendCount
+	Probe      map[string]SendCount
+	ProbeError string // of the last send of the probe that failed
 }
 
 // probeMargin is by how much the error rate of a probe may exceed the rate that the plan allows. A probe is a small sample,

@@ -267,7 +267,8 @@ func (r *review) evaluateServing(t workloads.Threshold) evaluation {
 		actual = i18n.Coded("actual.unrecovered", "%s; %s did not serve at the end", actual, listBrokers(r.Run.Unrecovered))
 	}
 	if probe := r.probeOf(results.Unattributed); down > 0 && probe.Failed > 0 {
-		actual = i18n.Coded("actual.probeErrors", "%s (%d of the %d sends of a new producer failed)", actual, probe.Failed, probe.All)
+		actual = i18n.Coded("actual.probeErrors", "%s; %d of the %d sends of a new producer failed, and the last error was: %s",
+			actual, probe.Failed, probe.All, i18n.Term(r.End.ProbeError))
 	}
 
 	if t.Holds(down) && !t.Holds(down+float64(len(r.unknownServing))) {

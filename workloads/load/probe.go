@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -60,14 +61,14 @@ func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) jud
 
 	sends := max(minProbeSends, co.collector.judge.CountBrokers(&end)*probeSendsPerBroker)
 	schedule := probeSchedule{sends: (sends + len(groups) - 1) / len(groups)}
-	end.Probe = co.probe(ctx, groups, schedule)
+	end.Probe, end.ProbeError = co.probe(ctx, groups, schedule)
 
 	// A healthy broker may limit the rate, so the errors of a burst prove nothing. The second probe is no faster than the load.
 	if isAmbiguous(end.Probe) {
 		total, _ := co.collector.ledger.Progress()
 		loadInterval := co.clock.LoadEnd() / time.Duration(max(1, total.Sent))
 		schedule.interval = max(slowProbeTime/time.Duration(sends), loadInterval) * time.Duration(len(groups))
-		end.Probe = co.probe(ctx, groups, schedule)
+		end.Probe, end.ProbeError = co.probe(ctx, groups, schedule)
 	}
 
 	if ctx.Err() != nil {
@@ -98,10 +99,12 @@ func (co *coordinator) probedGroups() (groups []int) {
 	return groups
 }
 
-// probe sends messages like those of some producer groups, and returns the results by broker.
-func (co *coordinator) probe(ctx context.Context, groups []int, schedule probeSchedule) map[string]judge.SendCount {
+// probe sends messages like those of some producer groups. It returns the results by broker, and the text of the last error.
+func (co *coordinator) probe(
+	ctx context.Context, groups []int, schedule probeSchedule,
+) (byBroker map[string]judge.SendCount, lastError string) {
 	var mu sync.Mutex
-	byBroker := map[string]judge.SendCount{}
+	byBroker = map[string]judge.SendCount{}
 	record := func(r driver.Result) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -111,6 +114,7 @@ func (co *coordinator) probe(ctx context.Context, groups []int, schedule probeSc
 		count.All++
 		if r.Outcome != driver.Acked {
 			count.Failed++
+			lastError = strings.Clone(cmp.Or(r.Remark, r.Outcome.String()))
 		}
 		byBroker[broker] = count
 	}
@@ -121,14 +125,13 @@ func (co *coordinator) probe(ctx context.Context, groups []int, schedule probeSc
 			err = co.sendProbes(ctx, groups[i], schedule, record)
 		}
 		if err != nil {
-			co.log.Warn("probing the brokers after the load", "error", err)
 			for range schedule.sends {
-				record(driver.Result{Outcome: driver.Unsent})
+				record(driver.Result{Outcome: driver.Unsent, Remark: err.Error()})
 			}
 		}
 		return nil // the error is a result of the probe
 	})
-	return byBroker
+	return byBroker, lastError
 }
 
 // sendProbes sends messages like those of a producer group, and calls record for each result. The error says that the
@@ -172,15 +175,21 @@ func (co *coordinator) sendProbes(ctx context.Context, group int, schedule probe
 		m.Called = m.Intended
 		m.Body = nil // Fill would overwrite the shared body
 		messages.Fill(m, int64(i), 1)
-		isKeyed := m.Key != ""
+		isOrdered := p.Ordered && m.Key != ""
 		simplifyProbe(m, co.layout.Proxied)
 
 		m.Body = body
 		m.Key = "probe-" + strconv.Itoa(i) // a proxy chooses the queue of an ordered message by its key
 		m.Topic = topic
-		m.Queue = queues.Int32N(math.MaxInt32) // the driver reduces it modulo the number of queues
 		m.Sequence = int64(i)
-		m.FIFO = isKeyed && p.Ordered && co.layout.Proxied
+		m.FIFO = isOrdered && co.layout.Proxied
+
+		// Taking the queues in turn may not get past the first broker. Through a proxy, however, only an ordered message can
+		// name its queue. The driver reduces the number modulo the number of queues.
+		m.Queue = -1
+		if isOrdered || !co.layout.Proxied {
+			m.Queue = queues.Int32N(math.MaxInt32)
+		}
 		producer.Send(m)
 
 		clock.Sleep(min(schedule.interval, slowProbeTime), ctx.Done())
