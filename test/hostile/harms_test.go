@@ -64,6 +64,8 @@ func flipLastBit(m *protocol.Message) {
 	m.Body[len(m.Body)-1] ^= 1
 }
 
+func setFlag(m *protocol.Message) { m.Flag = 77 }
+
 func setProperty(name, value string) alteration {
 	return func(m *protocol.Message) { m.Properties = protocol.SetProperty(m.Properties, name, value) }
 }

@@ -63,7 +63,8 @@ func consuming(c client) bool   { return c.hasConsumers() }
 func ordered(c client) bool     { return c.mode == "orderly" }
 func reconsuming(c client) bool { return c.mode == "push" || c.mode == "orderly" || c.mode == "pop" }
 
-func sendsOneWay(c client) bool { return consuming(c) && !c.usesGRPC() && !ordered(c) }
+func receivesFlags(c client) bool { return consuming(c) && !c.usesGRPC() }
+func sendsOneWay(c client) bool   { return consuming(c) && !c.usesGRPC() && !ordered(c) }
 
 // namesBrokers reports whether the result of a send names its broker. Over gRPC it does not, so there a planned fault
 // excuses the errors of every broker.
@@ -104,6 +105,10 @@ var scenarios = []scenario{
 	{
 		name: "alter-property", harm: alterStored(swapProperty(userProperty, "cn", "us")), adjust: with(mediumDrain),
 		want: provesCorruption, quick: "wire/pop",
+	},
+	{
+		name: "alter-flag", harm: alterDelivered(setFlag), adjust: with(mediumDrain), applies: receivesFlags,
+		want: provesCorruption, isVariant: true,
 	},
 	{
 		name: "remove-property", harm: alterDelivered(removeProperty(userProperty)), adjust: with(mediumDrain),

@@ -286,6 +286,7 @@ type Received struct {
 	Identity string    // the value of IdentityProperty, or ""
 	Attempt  int       // deliveries before this one, as the broker counts (reconsumeTimes)
 	Priority uint8     // as the message was delivered; 0 if it has none
+	Flag     int32     // RocketMQ's flag for applications, which drivers send as 0; 0 if the protocol has none
 	// MessageGroup is the message group (sharding key) of a FIFO message, or "".
 	MessageGroup string
 	// Properties is valid only during the call. It may be nil if the message has no user properties.

@@ -57,7 +57,7 @@ func (r *review) lastsUntilEnd(k *ClientError) bool {
 // clientErrorNotes describes the errors that a user would want to know of. Other errors are signs of overload, or the
 // expected effects of a fault.
 func (r *review) clientErrorNotes() (notes []i18n.Message) {
-	hasFaults := len(r.judge.expectedFaults(r.Run.Outages)) > 0
+	hasFaults := r.hadFaults()
 	for _, k := range r.ClientErrors {
 		isByFault := hasFaults && k.Since.Sub(r.Run.Started) > persistentAfter
 		mayExplainEnd := r.lastsUntilEnd(&k) && (r.Run.Ledger.Unaccounted("") > 0 || len(r.Run.Unrecovered) > 0)

@@ -45,6 +45,18 @@ func TestLoss(t *testing.T) {
 			},
 			want: inconclusive, says: lines{notConsumed + "let the run read its messages back"},
 		}, {
+			name:    "messages wait for a broker that the plan leaves down",
+			happens: func(w *world) { leave50(w); w.fault(brokerA, 5, theEnd) },
+			want:    inconclusive, says: lines{notConsumed + "let each fault end before the run does"},
+		}, {
+			name: "a restarted broker rejects the consumers until their next heartbeat",
+			happens: func(w *world) {
+				leave50(w)
+				w.fault(brokerA, 2, 4)
+				w.ClientErrors = failingRequests(driver.OpPull, 4, 10, true)
+			},
+			want: inconclusive, says: lines{notConsumed + longerDrain, "failed client requests (pull)"},
+		}, {
 			name:    "some messages are lost, and others have not arrived",
 			happens: func(w *world) { lose50(w); leave50(w) },
 			want:    fail, says: lines{isLost},

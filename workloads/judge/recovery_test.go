@@ -16,6 +16,8 @@ const (
 	targetIsDown  = "refuted outage.unrecovered == 0: 1; the target did not serve at the end…Blame the target"
 	brokerAUnseen = "unknown outage.unrecovered == 0: not known whether broker-a served at the end. Advice: let the run go on"
 
+	brokerAMayBeDown = "unknown outage.unrecovered == 0: not known whether broker-a served at the end. Advice: let each fault end"
+
 	needsLongerLoad = "unknown send.errorRate <= 1%…Advice: let the load go on for longer"
 
 	twoPhases    = "phases: {calm: {duration: 5s, arrivals: 200/s}, rush: {duration: 5s, arrivals: 200/s}}\n"
@@ -297,7 +299,42 @@ func TestServingAtTheEnd(t *testing.T) {
 			happens: func(w *world) {
 				w.probe = map[string]judge.SendCount{brokerB: {All: 450}, noBroker: {All: 50, Failed: 50}}
 			},
-			want: fail, says: lines{brokerAIsDown},
+			want: inconclusive, says: lines{brokerAUnseen},
+		}, {
+			name: "one frozen broker keeps a new producer from starting",
+			happens: func(w *world) {
+				w.outage(results.Producers, brokerA, 9, theEnd)
+				w.probe = map[string]judge.SendCount{noBroker: {All: 100, Failed: 100}}
+				w.End.ProbeError = "heartbeat timed out"
+			},
+			want: fail, says: lines{brokerAIsDown, "the last error of a new producer after the load was: heartbeat timed out"},
+		}, {
+			name: "the plan leaves a slave down, and its master fails after the load",
+			happens: func(w *world) {
+				w.faults = append(w.faults, span{brokerA, 5, theEnd})
+				w.staysDown(brokerA, 10)
+				w.End.ProbeError = "timeout"
+			},
+			want: inconclusive, says: lines{brokerAMayBeDown},
+		}, {
+			name: "the plan leaves a slave down, and a new producer does not start",
+			happens: func(w *world) {
+				w.faults = append(w.faults, span{brokerA, 5, theEnd})
+				w.probe = map[string]judge.SendCount{noBroker: {All: 100, Failed: 100}}
+			},
+			want: inconclusive, says: lines{brokerAMayBeDown},
+		}, {
+			name: "the broker stops responding long after a fault of the other, and the run may not probe",
+			happens: func(w *world) {
+				w.fault(brokerB, 2, 4)
+				w.End.Unreachable = true
+				w.probe = nil
+			},
+			want: inconclusive, says: lines{"unknown outage.unrecovered == 0: not known whether broker-a…broker-b served"},
+		}, {
+			name:    "the broker leaves the route, and the run may not probe",
+			happens: func(w *world) { w.End.Unrouted = []string{brokerA}; w.probe = nil },
+			want:    inconclusive, says: lines{brokerAUnseen},
 		}, {
 			name:    "the probe does not reach a broker that has served the load",
 			happens: func(w *world) { delete(w.probe, brokerA) },
@@ -328,7 +365,7 @@ func TestServingAtTheEnd(t *testing.T) {
 		}, {
 			name:    "the plan leaves the name server down, and a broker has had no send since",
 			happens: func(w *world) { leaveNameServerDown(w); w.silence(brokerA, 5, theEnd) },
-			want:    inconclusive, says: lines{brokerAUnseen},
+			want:    inconclusive, says: lines{brokerAMayBeDown},
 		}, {
 			name: "the plan leaves a broker down, and the driver names none",
 			happens: func(w *world) {
@@ -391,9 +428,9 @@ func TestServingAtTheEnd(t *testing.T) {
 			happens: func(w *world) { w.End.Unrouted = []string{brokerA}; delete(w.probe, brokerA) },
 			want:    fail, says: lines{brokerAIsDown},
 		}, {
-			name:    "the broker stops responding during the drain",
+			name:    "a broker stops responding during the drain, and the probe does not reach one",
 			happens: func(w *world) { w.End.Unreachable = true; delete(w.probe, brokerA) },
-			want:    fail, says: lines{brokerAIsDown},
+			want:    inconclusive, says: lines{brokerAUnseen},
 		}, {
 			name:    "the driver names no broker, and the target stays down",
 			happens: func(w *world) { w.brokers = []string{noBroker}; clear(w.probe); w.staysDown(noBroker, 5) },

@@ -13,7 +13,7 @@ import (
 // EndState is what the run has found out about the target after the load.
 type EndState struct {
 	Down     []string // nodes that have died, or that did not start again after a fault
-	LeftDown []string // brokers with a planned fault that lasts beyond the end of the run
+	LeftDown []string // brokers that a planned fault keeps from serving beyond the end of the run
 	Unrouted []string // brokers that have left the route
 	// Unreachable means that a broker did not respond to the last queries of the run.
 	Unreachable bool
@@ -87,21 +87,22 @@ func (r *review) acceptsSends(broker string) results.State {
 	}
 
 	probe := r.probeOf(broker)
-	if r.judge.hasLastingFault(broker) { // such as that of a name server, which explains any error of a new producer
-		if probe.succeeded() > 0 || r.servedLast(broker) {
+	if r.judge.hasLastingFault(broker) { // such as that of a slave or a name server, which may explain any error
+		if probe.succeeded() > 0 || (probe.All == 0 && r.servedLast(broker)) {
 			return results.Proven
 		}
 		return results.Unknown
 	}
 
+	hasLeftRoute := slices.Contains(r.End.Unrouted, broker)
 	switch {
 	case probe.succeeded() > 0 && probe.errorRate() <= r.Plan.AllowedErrorRate()+probeMargin:
 		return results.Proven
-	case probe.All > 0, r.probeHasUnattributedErrors():
+	case probe.All > 0:
 		return results.Refuted
 	case r.servedLast(broker):
 		return results.Proven
-	case r.End.Probe != nil, r.neverRecovered(results.Producers, broker):
+	case hasLeftRoute && r.End.Probe != nil, r.neverRecovered(results.Producers, broker):
 		return results.Refuted
 	}
 	return results.Unknown
@@ -111,7 +112,11 @@ func (r *review) acceptsSends(broker string) results.State {
 // was called after its last error and its last fault, because concurrent sends may reach it in any order. One success is
 // no proof if it is among many errors.
 func (r *review) servedLast(broker string) bool {
-	if r.End.Unreachable || slices.Contains(r.End.Unrouted, broker) {
+	// A request that has failed after the load may have been for this broker, unless the plan has left another node down.
+	hasFailedSince := r.End.Unreachable || r.probeHasUnattributedErrors()
+	isOfOtherNode := func(f fault) bool { return f.to == never && f.broker != broker }
+	isUnexplained := hasFailedSince && !slices.ContainsFunc(r.judge.faults, isOfOtherNode)
+	if isUnexplained || slices.Contains(r.End.Unrouted, broker) {
 		return false
 	}
 	if r.Plan.ConsumesOnly() {
@@ -132,10 +137,25 @@ func (r *review) probeHasUnattributedErrors() bool {
 
 // adviseOnServing returns the one step that would show whether the brokers serve at the end.
 func (r *review) adviseOnServing() i18n.Message {
+	if r.judge.hasLastingFault(results.Unattributed) {
+		return adviseShorterFault()
+	}
 	if slices.ContainsFunc(r.Plan.Producers, func(p workloads.Producer) bool { return p.OneWay }) {
 		return i18n.Coded("advice.responses", "add a producer group that waits for responses, or let the run create its topics")
 	}
 	return i18n.Coded("advice.longerRun", "let the run go on for longer")
+}
+
+func adviseShorterFault() i18n.Message {
+	return i18n.Coded("advice.shorterFault", "let each fault end before the run does, with a shorter `for`")
+}
+
+// probeNotes gives the cause of the probe's errors if a broker does not serve.
+func (r *review) probeNotes() []i18n.Message {
+	if len(r.Run.Unrecovered) == 0 || r.End.ProbeError == "" {
+		return nil
+	}
+	return []i18n.Message{i18n.Coded("probe.error", "the last error of a new producer after the load was: %s", i18n.Term(r.End.ProbeError))}
 }
 
 func (r *review) neverRecovered(clients, broker string) bool {
@@ -151,8 +171,10 @@ func (r *review) rejectsConsumers() bool {
 	isRejection := func(k ClientError) bool {
 		return k.Permanent && k.Op != driver.OpAck && k.Persists() && r.lastsUntilEnd(&k)
 	}
-	return slices.ContainsFunc(r.ClientErrors, isRejection) && len(r.judge.expectedFaults(r.Run.Outages)) == 0
+	return slices.ContainsFunc(r.ClientErrors, isRejection) && !r.hadFaults()
 }
+
+func (r *review) hadFaults() bool { return len(r.judge.expectedFaults(r.Run.Outages)) > 0 }
 
 // probeOf returns the sends of the probe to a broker. results.Unattributed stands for all that should serve at the end.
 func (r *review) probeOf(broker string) (sum SendCount) {

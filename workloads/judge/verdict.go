@@ -92,7 +92,7 @@ func (m *Measurement) Conclude() {
 
 	r.addReasons(results.Incomplete, append([]i18n.Message{r.Abort.Reason}, r.Failures...))
 	r.addReasons(results.Invalid, slices.Concat(disturbances, missedByLag))
-	r.addReasons(results.Valid, slices.Concat(r.TargetNotes, r.backlogNotes(), machineNotes, r.clientErrorNotes()))
+	r.addReasons(results.Valid, slices.Concat(r.TargetNotes, r.probeNotes(), r.backlogNotes(), machineNotes, r.clientErrorNotes()))
 	r.addReasons(results.Valid, slices.Concat(r.timingNotes(), r.notes(), r.Notes))
 	withdrawProofs(run)
 }
@@ -267,8 +267,7 @@ func (r *review) evaluateServing(t workloads.Threshold) evaluation {
 		actual = i18n.Coded("actual.unrecovered", "%s; %s did not serve at the end", actual, listBrokers(r.Run.Unrecovered))
 	}
 	if probe := r.probeOf(results.Unattributed); down > 0 && probe.Failed > 0 {
-		actual = i18n.Coded("actual.probeErrors", "%s; %d of the %d sends of a new producer failed, and the last error was: %s",
-			actual, probe.Failed, probe.All, i18n.Term(r.End.ProbeError))
+		actual = i18n.Coded("actual.probeErrors", "%s (%d of the %d sends of a new producer failed)", actual, probe.Failed, probe.All)
 	}
 
 	if t.Holds(down) && !t.Holds(down+float64(len(r.unknownServing))) {
@@ -304,11 +303,13 @@ func (r *review) adviseOnLoss(group string) i18n.Message {
 	failure := r.consumerFailure()
 	switch {
 	case isOwed && r.Receiving:
+	case r.judge.hasLastingFault(results.Unattributed):
+		return adviseShorterFault()
 	case r.ReadBackErr != nil:
 		return i18n.Coded("advice.readBack", "make sure that all brokers can be read after the load, which failed: %v", r.ReadBackErr)
 	case r.Expired:
 		return i18n.Coded("advice.retention", "let the brokers keep the messages until the run has ended")
-	case failure != nil:
+	case failure != nil && !r.hadFaults(): // after a fault, the next heartbeat of the consumers ends their errors
 		return i18n.Coded("advice.clientFailure", "remove the cause of this error: %s", failure.Failure())
 	case r.CannotRead:
 		return i18n.Coded("advice.canRead", "let the run read its messages back, which needs --namesrv and the right to "+

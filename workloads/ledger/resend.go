@@ -41,5 +41,23 @@ func (v *subscription) recordCopy(seq int64) bool {
 	return i < len(a.resent) && a.resent[i].Has(seq)
 }
 
+// countCopies returns how many repeated deliveries the resends of a producer explain. If a send has no result, its
+// generator may have died before it could report the resends.
+func (v *subscription) countCopies(a *account) int64 {
+	n := v.copies.common(a.resent)
+	if a.complete {
+		return n
+	}
+
+	for i := range v.copies {
+		for seq := range eachNumber(v.copies[i].Minus(&a.acked)) {
+			isReported := i < len(a.resent) && a.resent[i].Has(seq)
+			hasResult := a.failed.Has(seq) || a.unknown.Has(seq) || a.rolledBack.Has(seq)
+			n += boolToInt(!isReported && !hasResult)
+		}
+	}
+	return n
+}
+
 // wasResent reports whether the client has sent a message more than once. That is known when the send has its result.
 func (a *account) wasResent(seq int64) bool { return len(a.resent) > 0 && a.resent[0].Has(seq) }

@@ -176,7 +176,7 @@ func (f *summarizer) addSubscription(a *account, v *subscription) {
 	}
 	g.Received += v.received
 	g.Duplicated += v.duplicated
-	g.Copies += v.copies.common(a.resent)
+	g.Copies += v.countCopies(a)
 	g.OutOfOrder += v.outOfOrder
 	g.Retried += v.retried
 	g.Dead += v.dead.Len()

@@ -17,6 +17,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
+	"rmqbench/workloads/load/internal/failover"
 )
 
 // readingAdmin is an admin client that can read the target's topics back.
@@ -207,8 +208,8 @@ func TestEveryBrokerServesAtTheEnd(t *testing.T) {
 		{"never recovers from a fault", "{at: 2s, fault: {kill: a, for: 1s}}", 2, 99, false, "FAIL [broker-a]"},
 		{"recovers after the load", "{at: 2s, fault: {kill: a, for: 1s}}", 2, 20, false, "INCONCLUSIVE []"},
 		{"is left down by the plan", "{at: 2s, fault: {kill: a, for: 1h}}", 2, 99, false, "PASS []"},
-		{"fails in the last moment", "", 19.9, 99, false, "FAIL [broker-a]"},
-		{"fails in the drain", "", 20.1, 99, false, "FAIL [broker-a]"},
+		{"fails in the last moment", "", 19.9, 99, false, "FAIL [unattributed]"},
+		{"fails in the drain", "", 20.1, 99, false, "FAIL [unattributed]"},
 		{"fails only the last send", "", 19.97, 20, false, "PASS []"},
 		{"fails the last send to a topic of others", "", 19.97, 20, true, "INCONCLUSIVE []"},
 	} {
@@ -250,4 +251,48 @@ func TestRateLimitIsNoFailureToServe(t *testing.T) {
 			t.Errorf("%s: %+v", r.Result(), r.Thresholds)
 		}
 	})
+}
+
+// A broker that serves one send at a time is healthy at the rate of the load, but a burst would time out in its queue.
+func TestProbeBuildsNoQueue(t *testing.T) {
+	t.Parallel()
+	const service = 400 * time.Millisecond
+	var busyUntil time.Time
+	var longestWait time.Duration
+
+	tg := newTarget()
+	tg.stall = func(arrived time.Time) time.Duration {
+		wait := max(0, busyUntil.Sub(arrived)) + service
+		busyUntil = arrived.Add(wait)
+		longestWait = max(longestWait, wait)
+		return wait
+	}
+
+	cfg := configOf(tg, parsePlan(t, "phases: {a: {duration: 5s, arrivals: 2/s}}"))
+	run(t, cfg, tg, func(r *results.Run) {
+		if r.Result() != results.ResultPass || longestWait > service {
+			t.Errorf("%s, and a send has waited %s", r.Result(), longestWait)
+		}
+	})
+}
+
+func TestOnlyIrreplaceableNodesAreLeftDown(t *testing.T) {
+	t.Parallel()
+	co := new(coordinator)
+	co.cfg.Nodes = func() []profiles.Node {
+		return []profiles.Node{{Name: "a", Role: profiles.RoleBroker, Group: "broker-a"}}
+	}
+
+	for _, c := range []struct {
+		target failover.Target
+		want   int
+	}{
+		{failover.Target{Name: "a", Role: faults.Master}, 1},
+		{failover.Target{Name: "a", Role: faults.Slave}, 0},
+		{failover.Target{Name: "a", Role: faults.Master, Controller: "127.0.0.1:9878"}, 0},
+	} {
+		if got := co.brokersStoppedBy(c.target); len(got) != c.want {
+			t.Errorf("%+v stops %v", c.target, got)
+		}
+	}
 }

@@ -129,6 +129,16 @@ func (co *coordinator) brokersOf(node string) (names []string) {
 	return names
 }
 
+// brokersStoppedBy returns the brokers that cannot serve during a fault. A broker should go on serving without a slave,
+// and a controller should replace its master.
+func (co *coordinator) brokersStoppedBy(target failover.Target) []string {
+	isReplaceable := target.Role == faults.Slave || target.Controller != ""
+	if isReplaceable && !faults.SelectsAll(target.Name) {
+		return nil
+	}
+	return co.brokersOf(target.Name)
+}
+
 // affectedBroker returns the broker on which a fault of a node can cause errors, or results.Unattributed for any. Without
 // routes, only the results of the sends show that the clients know the broker by the name that it has in the profile.
 func (co *coordinator) affectedBroker(node string) string {
@@ -183,7 +193,7 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 	}
 	lasted := co.clock.Since(effect.At)
 	if err != nil && co.clock.IsStopped() && lasted < f.For {
-		co.events.addLeftDown(co.brokersOf(target.Name))
+		co.events.addLeftDown(co.brokersStoppedBy(target))
 		err = errLeftDown
 	} else {
 		endFault()

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmqbench/results"
@@ -31,7 +32,7 @@ const (
 	probeSendsPerBroker = 50
 	// maxProbesInFlight keeps a probe from being a burden to the target.
 	maxProbesInFlight = 20
-	// slowProbeTime is the shortest time over which a probe is spread when it is repeated.
+	// slowProbeTime is the longest time of the first probe, and the shortest time over which a second one is spread.
 	slowProbeTime = 5 * time.Second
 	// maxProbeStarts allows for clients that give up their start after a few seconds, which a slow target can exceed.
 	maxProbeStarts = 3
@@ -42,7 +43,7 @@ const (
 // probeSchedule says how each producer group takes part in a probe.
 type probeSchedule struct {
 	sends    int
-	interval time.Duration // between two sends; 0 if only maxProbesInFlight limits them
+	interval time.Duration // between two sends; 0 if each waits only for a free slot
 }
 
 // inspectBrokers returns the state of the target after the load. unreachable is as in judge.EndState.
@@ -139,9 +140,20 @@ func (co *coordinator) probe(
 func (co *coordinator) sendProbes(ctx context.Context, group int, schedule probeSchedule, record func(driver.Result)) error {
 	p := &co.plan.Producers[group]
 	topic := co.layout.Topics[p.Topic].Names[0]
+	timeout := cmp.Or(p.Timeout, driver.DefaultTimeout)
+
+	// The first probe must not build a queue at a slow broker. It begins with one send in flight, and each prompt
+	// acknowledgement allows one more.
 	free := make(chan *driver.Message, maxProbesInFlight)
-	for range maxProbesInFlight {
-		free <- new(driver.Message)
+	var slots atomic.Int64
+	addSlot := func() {
+		if slots.Add(1) <= maxProbesInFlight {
+			free <- new(driver.Message)
+		}
+	}
+	addSlot()
+	for schedule.interval > 0 && slots.Load() < maxProbesInFlight {
+		addSlot()
 	}
 
 	producer, err := co.cfg.Driver.NewProducer(ctx, driver.ProducerConfig{
@@ -150,6 +162,9 @@ func (co *coordinator) sendProbes(ctx context.Context, group int, schedule probe
 		MaxSend: p.LargestSend(), Compression: p.Compression, CompressFrom: p.CompressFrom,
 		Done: func(m *driver.Message, r driver.Result) {
 			record(r)
+			if r.Outcome == driver.Acked && co.clock.Since(m.Called) < timeout/10 {
+				addSlot()
+			}
 			free <- m
 		},
 	})
@@ -158,10 +173,9 @@ func (co *coordinator) sendProbes(ctx context.Context, group int, schedule probe
 	}
 
 	// A broker that does not respond holds each send until its timeout, so the number of sends does not bound the time.
-	timeout := cmp.Or(p.Timeout, driver.DefaultTimeout)
-	limit := 2 * timeout
+	limit := slowProbeTime
 	if schedule.interval > 0 {
-		limit = 2 * slowProbeTime
+		limit *= 2
 	}
 	deadline := co.clock.Now().Add(limit)
 

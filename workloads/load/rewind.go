@@ -23,17 +23,14 @@ func (co *coordinator) rewind(ctx context.Context, at time.Duration, r *workload
 		ctx, cancel := withGrace(ctx, generator.AbortGrace)
 		defer cancel()
 
-		before, err := co.positions(ctx, g)
-		if err != nil {
-			return i18n.Message{}, i18n.CodedErrorf("rewind.queryFailed", "querying the group's offsets: %w", err)
-		}
 		co.collector.awaitJournals()
 		to, place := co.rewindTarget(r, at)
 		own := &replay{ev.Rewind, co.clock.Timestamp()}
-		set, err := co.resetGroup(ctx, g, own, to, before)
+		before, set, err := co.resetGroup(ctx, g, own, to)
 		if err != nil {
 			return i18n.Message{}, i18n.CodedErrorf("rewind.failed", "resetting the group to %s: %w", place, err)
 		}
+
 		co.sampleLagPeak(at, g.spec)
 		ev.Rewind.Queues = len(set)
 		co.announce(ev, setTo(place, len(set)))
@@ -71,13 +68,19 @@ func setTo(place i18n.Message, queues int) i18n.Message {
 	return i18n.Coded("rewind.done", "reset to %s in %d queues", place, queues)
 }
 
-// resetGroup resets the group's offsets at the brokers. Membership must not change meanwhile, because a leaving
-// member would commit its old offset.
-func (co *coordinator) resetGroup(ctx context.Context, g *consumerGroup, own *replay, to driver.Place,
-	before map[driver.Queue]driver.Position,
-) (map[driver.Queue]int64, error) {
+// resetGroup resets the group's offsets at the brokers. It returns the positions just before, and the new offsets.
+// Membership must not change meanwhile, because a leaving member would commit its old offset.
+func (co *coordinator) resetGroup(
+	ctx context.Context, g *consumerGroup, own *replay, to driver.Place,
+) (before map[driver.Queue]driver.Position, set map[driver.Queue]int64, err error) {
 	g.changing.Lock()
 	defer g.changing.Unlock()
+
+	before, err = co.positions(ctx, g)
+	if err != nil {
+		return nil, nil, i18n.CodedErrorf("rewind.queryFailed", "querying the group's offsets: %w", err)
+	}
+
 	co.collector.record(func(a *accounting.Aggregator) {
 		if g.replay != nil {
 			a.UpdateRewind(g.index, g.replay.began, g.replay.Rewind)
@@ -85,10 +88,10 @@ func (co *coordinator) resetGroup(ctx context.Context, g *consumerGroup, own *re
 		g.replay = own
 		a.BeginRewind(g.index)
 	})
-	set, err := co.resetOffsets(ctx, g, to, g.size() > 0)
+	set, err = co.resetOffsets(ctx, g, to, g.size() > 0)
 	co.collector.record(func(a *accounting.Aggregator) { a.Ledger.EndRewind(g.index, set, before) })
 	own.Expected, _ = co.collector.ledger.ReplayProgress(g.index)
-	return set, err
+	return before, set, err
 }
 
 // rewindTarget returns the target of a rewind, in the broker's clock, and a description of it.

@@ -142,8 +142,8 @@ func flagIf(isSet bool, flag uint64) uint64 {
 	return 0
 }
 
-// IdentityOf is ReadIdentity for a message of any size. It also returns ErrCorrupt if the tag, the keys, the priority or
-// the message group are not as they were sent. Origin.Verify checks the rest.
+// IdentityOf is ReadIdentity for a message of any size. It also returns ErrCorrupt if the tag, the keys, the flag, the
+// priority or the message group are not as they were sent. Origin.Verify checks the rest.
 func IdentityOf(r *driver.Received) (id Identity, err error) {
 	if r.Identity == "" {
 		id, err = ReadIdentity(r.Body)
@@ -154,7 +154,7 @@ func IdentityOf(r *driver.Received) (id Identity, err error) {
 	switch {
 	case r.Identity != "" && errors.Is(err, ErrNoIdentity): // only this tool sets the property
 		return id, ErrDamaged
-	case err == nil && !id.Seal.matches(r, id.Sequence):
+	case err == nil && (r.Flag != 0 || !id.Seal.matches(r, id.Sequence)):
 		return id, ErrCorrupt
 	}
 	return id, err

@@ -255,7 +255,7 @@ func received(m *primitive.MessageExt) driver.Received {
 		Topic: m.Topic, Tag: m.GetTags(), Key: m.GetKeys(), Offset: m.QueueOffset,
 		Stored: time.UnixMilli(m.StoreTimestamp), Body: m.Body, Identity: m.GetProperty(driver.IdentityProperty), Attempt: int(m.ReconsumeTimes),
 		Priority: rocketmq.ParsePriority(m.GetProperty(priorityProperty)), MessageGroup: m.GetProperty(shardingKeyProperty),
-		Properties: (*properties)(m),
+		Flag: m.Flag, Properties: (*properties)(m),
 	}
 	if m.Queue != nil {
 		r.Broker, r.Queue = m.Queue.BrokerName, int32(m.Queue.QueueId)

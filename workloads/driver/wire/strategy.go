@@ -235,7 +235,7 @@ func fillReceived(r *driver.Received, m *protocol.Message, broker string) {
 	*r = driver.Received{
 		Topic: m.Topic, Broker: broker, Queue: m.QueueID, Offset: m.QueueOffset,
 		Stored: time.UnixMilli(m.StoreTimestamp), Body: body, Buffer: r.Buffer,
-		Attempt: int(m.ReconsumeTimes), Retry: strings.HasPrefix(m.Topic, protocol.PrefixRetry),
+		Flag: m.Flag, Attempt: int(m.ReconsumeTimes), Retry: strings.HasPrefix(m.Topic, protocol.PrefixRetry),
 	}
 	r.Tag, _ = protocol.Property(m.Properties, protocol.PropTags)
 	r.Key, _ = protocol.Property(m.Properties, protocol.PropKeys)

@@ -538,5 +538,8 @@ func (p *producer) Close(ctx context.Context) error {
 		}
 	})()
 	p.running.Wait()
+
+	// The consumers are closed next, and their grace period must not end in the same nanosecond as a window.
+	time.Sleep(7 * time.Nanosecond)
 	return nil
 }

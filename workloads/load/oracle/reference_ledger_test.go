@@ -203,7 +203,9 @@ func (r *reference) causes(d receipt) []string {
 		}
 	}
 	if d.cause != "retried" && !sameOffset { // it was stored twice
-		causes[0] = map[bool]string{true: "copies", false: "duplicated"}[d.resent != never && r.isKnown(d.generator, d.resent)]
+		// A generator that died before the result of a send may not have reported that its client had repeated the send.
+		mayBeResent := (d.resent != never && r.isKnown(d.generator, d.resent)) || r.outcome(d.message) == ""
+		causes[0] = map[bool]string{true: "copies", false: "duplicated"}[mayBeResent]
 	}
 	rewinds := where(r.rewinds, func(w *rewind) bool { return w.group == d.subscriber && w.at < d.at })
 	wasInProgress := some(rewinds, func(w *rewind) bool {

@@ -129,7 +129,10 @@ func (r *reference) hadTroubleInTheEnd() bool {
 	for _, anomaly := range []string{"unsent", "busy", "rejected", "vanished", "no response", "flush timeout", "slow"} {
 		failing += r.target.shares[anomaly]
 	}
-	return r.target.spacing > 0 || failing >= 0.1 || (r.target.admin == "none" && some(r.outages, func(s *silence) bool { return s.b == never }))
+	if r.target.spacing > 0 || failing >= 0.1 {
+		return true
+	}
+	return r.target.admin == "none" && some(r.outages, func(s *silence) bool { return s.b == never })
 }
 
 var leadingNumber = regexp.MustCompile(`^([0-9][0-9,]*)(\.[0-9]+)?( ms| s\b)?`)
