@@ -275,7 +275,8 @@ func (r *reference) checkLedgerThreshold(n node, t threshold) {
 
 	v := counts.number(t.metric)
 	open := !r.isMeasured(counts, t.metric)
-	if t.metric == "lost" && (v > 0 || unaccounted(counts) > 0) && !r.isBlind() {
+	wasPromised := counts.count("acked") > 0 || counts.count("expected") != 0
+	if t.metric == "lost" && (v > 0 || (unaccounted(counts) > 0 && wasPromised)) && !r.isBlind() {
 		open = r.hasOpaqueGroup(counts) || !t.holds(v+float64(unaccounted(counts)))
 	}
 	if t.metric == "lost" && !r.canReadBack() { // a message that a rewind has skipped needs a read-back too
