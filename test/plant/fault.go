@@ -15,6 +15,10 @@ import (
 	"rmqbench/workloads/payload"
 )
 
+// probeKeyPrefix marks the messages with which a run checks, after its load, that the target still serves. They are in no
+// result of the run, so the target acknowledges them without counting them.
+const probeKeyPrefix = "probe-"
+
 // pendingSend is a send that has not been processed yet.
 type pendingSend struct {
 	r         *remoting.Request
@@ -80,6 +84,11 @@ func (t *target) process(w *pendingSend) {
 		w.r.Error(rejectionCode, rejectionRemark)
 		return
 	}
+	if key, _ := protocol.Property(h.Properties, protocol.PropKeys); strings.HasPrefix(key, probeKeyPrefix) {
+		w.replyUnrecorded(q, 0)
+		return
+	}
+
 	defer t.servePolls()
 	m := protocol.Message{
 		Body: bytes.Clone(w.r.Body), Properties: strings.Clone(h.Properties), BornTimestamp: h.BornTimestamp,

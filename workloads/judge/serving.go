@@ -155,7 +155,9 @@ func (r *review) probeNotes() []i18n.Message {
 	if len(r.Run.Unrecovered) == 0 || r.End.ProbeError == "" {
 		return nil
 	}
-	return []i18n.Message{i18n.Coded("probe.error", "the last error of a new producer after the load was: %s", i18n.Term(r.End.ProbeError))}
+
+	note := i18n.Coded("probe.error", "the last error of a new producer after the load was: %s", i18n.Term(r.End.ProbeError))
+	return []i18n.Message{note}
 }
 
 func (r *review) neverRecovered(clients, broker string) bool {

@@ -184,7 +184,13 @@ func (co *coordinator) sendProbes(ctx context.Context, group int, schedule probe
 	messages.Start = co.clock.Start
 	queues := rand.New(rand.NewPCG(co.plan.Seed, uint64(group)))
 	for i := 0; i < schedule.sends && ctx.Err() == nil && co.clock.Now().Before(deadline); i++ {
-		m := <-free
+		var m *driver.Message
+		select {
+		case m = <-free:
+		case <-ctx.Done():
+			continue // which ends the loop
+		}
+
 		m.Intended = co.clock.Now()
 		m.Called = m.Intended
 		m.Body = nil // Fill would overwrite the shared body
