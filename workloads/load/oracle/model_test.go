@@ -284,8 +284,8 @@ func (p *producer) Send(m *driver.Message) {
 	}
 	s := &send{original: m, id: uint64(m.Producer)<<24 + uint64(m.Sequence), queue: queues[turn%len(queues)]}
 	s.isRequest = m.Request
-	if p.isProbe {
-		s.id += 1 << 50
+	if p.isProbe { // the probes of all groups and rounds have the same numbers, but must not have the same fates
+		s.id += 1<<50 + uint64(p.hash(p.cfg.Instance, uint64(now()))*(1<<40))
 	}
 
 	items := m.Batch

@@ -125,7 +125,10 @@ func (r *reference) layOutPhases() {
 			slices.SortStableFunc(own, func(a, b *message) int { return int(a.intended - b.intended) })
 			last := slices.MaxFunc(own[:p.messages], func(a, b *message) int { return int(a.done - b.done) })
 			end := last.done + 1 + phaseEndLead*time.Duration(min(1, len(r.fleet.clocks)))
-			to = min(to, max(end, from+ms)) // no phase is shorter than the unit of its results
+			cameTooLate := func(m *message) bool { return m.generator == r.fleet.victim && m.done >= r.died }
+			if !some(own[:p.messages], cameTooLate) {
+				to = min(to, max(end, from+ms)) // no phase is shorter than the unit of its results
+			}
 		}
 		r.planned, from = append(r.planned, span{from, to}), to
 	}
