@@ -121,7 +121,7 @@ sim-coverage: ## the recovery and failover code that SEEDS seeds do not reach, i
 test-sim: ## the tests of the simulator's runtime, and the regression scenarios with exact replay
 	$(SIMGO) test -timeout 30m ./refbroker/internal/sim ./refbroker/internal/sim/process
 
-ORACLE = $(GO) test -C workloads/load/oracle -timeout 0
+ORACLE = $(GO) test -C workloads/internal/load/oracle -timeout 0
 oracle: ## every number in run.json against ground truth, with new random seeds; SEEDS=1000 and FROM=1 select seeds, SEED=7 replays one
 	$(ORACLE) -run '^TestSeeds$$' $(if $(SEED),-v -from $(SEED) -seeds 1,-from $(or $(FROM),$(shell date +%s)000) -seeds $(or $(SEEDS),1000))
 
@@ -129,7 +129,7 @@ oracle-defects: ## the planted measurement defects that the oracle must find; ON
 	@$(ORACLE) -run '^TestDefectsAreFound$$' -defects '$(or $(ONLY),*)' -seeds $(or $(SEEDS),1000)
 
 mutate-judge: ## disables each condition of the judge in turn; a test must fail for each
-	$(GO) run ./test/tools/mutate ./workloads/judge
+	$(GO) run ./test/tools/mutate ./workloads/internal/judge
 
 FUZZTIME ?= 10s
 fuzz-short: ## every fuzz target for FUZZTIME

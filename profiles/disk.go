@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // maxDiskRatio is how full a disk may be before a broker rejects writes (Java's

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 const (

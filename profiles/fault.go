@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/internal/chaos"
-	"rmqbench/results/i18n"
 )
 
 var errStopped = i18n.Errorf("the target was stopped meanwhile")

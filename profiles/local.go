@@ -17,11 +17,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 	"rmqbench/profiles/internal/chaos"
 	"rmqbench/profiles/internal/proc"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
 )
 
 // localCluster is a cluster whose nodes are child processes of this one.

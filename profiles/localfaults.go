@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/internal/chaos"
-	"rmqbench/results/i18n"
 )
 
 // createSandboxes creates the sandboxes and the relay that Options.Faults need.

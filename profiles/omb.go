@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/profiles/strictyaml"
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/strictyaml"
 )
 
 // The drivers of the OpenMessaging Benchmark (OMB) for RocketMQ, by the last part of their driverClass.

@@ -13,11 +13,11 @@ import (
 	"sync"
 	"syscall"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/kubectl"
+	"rmqbench/internal/secret"
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/internal/proc"
-	"rmqbench/profiles/kubectl"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
 )
 
 // Operator does the part of an external cluster's faults that needs the user's shell or kubeconfig. Its arguments

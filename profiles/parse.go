@@ -10,11 +10,11 @@ import (
 	"strconv"
 	"strings"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
+	"rmqbench/internal/strictyaml"
 	"rmqbench/profiles/faults"
-	"rmqbench/profiles/strictyaml"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
 )
 
 // parse reads a profile. It reports every unknown key, wrong type and impossible value, not only

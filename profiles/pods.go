@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/kubectl"
 	"rmqbench/profiles/faults"
-	"rmqbench/profiles/kubectl"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 const podPollInterval = 500 * time.Millisecond // each poll runs kubectl

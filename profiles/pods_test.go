@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/kubectl"
 	"rmqbench/profiles/faults"
-	"rmqbench/profiles/kubectl"
 	"rmqbench/refbroker/protocol"
 )
 

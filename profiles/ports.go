@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"sync"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/internal/rocketmq"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 // Ports are chosen below the ephemeral range (32768 and up on Linux), so that no client socket takes one.

@@ -2,18 +2,19 @@ package profiles
 
 import (
 	"cmp"
+	"embed"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
 
-	"rmqbench/profiles/library"
-	"rmqbench/profiles/strictyaml"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/strictyaml"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 // Names in the library.
@@ -156,7 +157,7 @@ func expandReplicas(n NodeSpec, count int) []NodeSpec {
 func Library() []*Profile {
 	var all []*Profile
 	for _, name := range libraryNames() {
-		text, _ := library.Files.ReadFile(name + ".yaml")
+		text, _ := readBuiltIn(name)
 		p, err := parse(name, text)
 		if err != nil {
 			panic(err) // cannot happen: tests parse all embedded files
@@ -184,7 +185,7 @@ func Load(nameOrFile string) (*Profile, error) {
 
 // readProfile returns the text of a profile, and its path if it is not from the library.
 func readProfile(nameOrFile string) (text []byte, file string, err error) {
-	if text, err = library.Files.ReadFile(nameOrFile + ".yaml"); err == nil {
+	if text, err = readBuiltIn(nameOrFile); err == nil {
 		return text, "", nil
 	}
 	name := strings.TrimSuffix(strings.TrimSuffix(nameOrFile, ".yaml"), ".yml")
@@ -200,17 +201,24 @@ func readProfile(nameOrFile string) (text []byte, file string, err error) {
 	case isPath || !errors.Is(err, fs.ErrNotExist):
 		return nil, "", i18n.Errorf("reading profile: %w", err)
 	}
-	if text, err = library.Files.ReadFile(name + ".yaml"); err == nil {
+	if text, err = readBuiltIn(name); err == nil {
 		return text, "", nil
 	}
 	return nil, "", i18n.Errorf("there is no profile %q: give the path of a profile file, or one of %s%s",
 		nameOrFile, strings.Join(libraryNames(), ", "), didYouMean(nameOrFile, libraryNames()))
 }
 
+// library has one YAML file for each built-in profile, under its name.
+//
+//go:embed library/*.yaml
+var library embed.FS
+
+func readBuiltIn(name string) ([]byte, error) { return library.ReadFile("library/" + name + ".yaml") }
+
 func libraryNames() []string {
-	names, _ := fs.Glob(library.Files, "*.yaml") // sorted
+	names, _ := fs.Glob(library, "library/*.yaml") // sorted
 	for i := range names {
-		names[i] = strings.TrimSuffix(names[i], ".yaml")
+		names[i] = strings.TrimSuffix(path.Base(names[i]), ".yaml")
 	}
 	return names
 }

@@ -17,11 +17,11 @@ import (
 	"net"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/internal/rocketmq"
 	"rmqbench/profiles/target"
 	"rmqbench/refbroker/admin"
-	"rmqbench/results/i18n"
 )
 
 //nolint:revive // these types are shared with the adapters, and documented in package target

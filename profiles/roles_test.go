@@ -16,10 +16,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/target"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results/i18n"
 )
 
 func TestReplicas(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // HasJavaNodes reports whether p starts a node on a JVM.

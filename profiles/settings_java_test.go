@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/profilestest"
 	"rmqbench/profiles"
-	"rmqbench/profiles/profilestest"
-	"rmqbench/results/i18n"
 )
 
 // The settings are read from real jars. Those of the library, which runs do not check, exist.

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
-	"rmqbench/results/i18n"
 )
 
 // RecoveryError means that a power cut or a corruption went as planned, and that nodes did not start on what was left

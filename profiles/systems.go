@@ -5,12 +5,12 @@ import (
 	"maps"
 	"slices"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/internal/activemq"
 	"rmqbench/profiles/internal/kafka"
 	"rmqbench/profiles/internal/rabbitmq"
 	"rmqbench/profiles/internal/rocketmq"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 // systems has the adapter of each system, and the kinds of its started nodes.

@@ -16,9 +16,9 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/javadist"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results/i18n"
 )
 
 // ourHeaders has our names of Java's request headers, without "RequestHeader", where they differ. An empty name

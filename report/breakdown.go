@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // maxBreakdowns limits the bars of the chart, and the rows of the tables that are not collapsed.

@@ -9,12 +9,12 @@ import (
 
 	"gonum.org/v1/plot/plotter"
 
+	"rmqbench/internal/stats"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
-	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

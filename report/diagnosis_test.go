@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 func latencyPart(micros int64, stages ...results.Stage) results.LatencyPart {

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // Summary returns at most 30 lines about a run, for a terminal. Its first word is the results.Result. footer is the

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // sale returns a valid run whose phases send 1,000 messages each, all of which are received.

@@ -3,10 +3,10 @@ package report
 import (
 	"strconv"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // maxEvents bounds the table of events. A group with member churn produces thousands in a long run.

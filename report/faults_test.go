@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"slices"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // addFindings adds the findings of a run or a series to its summary, with the limitation that qualifies them. Those

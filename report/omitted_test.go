@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/report/tty"
+	"rmqbench/internal/tty"
 	"rmqbench/results"
 )
 

@@ -8,12 +8,12 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

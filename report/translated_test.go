@@ -5,10 +5,10 @@ import (
 	"slices"
 	"testing"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // A measured value is translated by its code. Without one it stays English.

@@ -4,11 +4,11 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // Verdict is the result of a run as every format shows it.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 )
 
 // ArchiveSuffix is the extension of an archive: a Zstandard-compressed tar file with the directory of one run.

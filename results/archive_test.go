@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/klauspost/compress/zstd"
 
-	"rmqbench/results/secret"
+	"rmqbench/internal/secret"
 )
 
 // small is a disk with room for so many bytes.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // BaselineSchema names the format of a baseline file.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // CapacitySchema names the format of capacity.json. Version 1 is not read: that version counted a rate as met although

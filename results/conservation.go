@@ -3,7 +3,7 @@ package results
 import (
 	"slices"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Imbalances checks the conservation laws of docs/reference/results.md, which hold whatever the target does. It returns one

@@ -10,7 +10,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/klauspost/compress/zlib"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Counts is a sum of intervals: the counts of NewHistogram's buckets, up to the last bucket in use. Adding an interval

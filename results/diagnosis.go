@@ -1,6 +1,6 @@
 package results
 
-import "rmqbench/results/i18n"
+import "rmqbench/internal/i18n"
 
 // Diagnosis says where the time of a run went, and why. Package diagnosis derives a Diagnosis from the rest of the
 // record.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/results/secret"
+	"rmqbench/internal/secret"
 )
 
 // Environment describes the machine.

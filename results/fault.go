@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Fault is a fault of the target, injected or not, with its effects as seen from

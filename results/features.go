@@ -3,7 +3,7 @@ package results
 import (
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // FeaturesSchema names the format of FeaturesFile, the record of `rmqbench features`.

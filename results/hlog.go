@@ -17,7 +17,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // An interval log is a text file in the format of the Java HdrHistogram

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Encode returns the text of run.json for run.

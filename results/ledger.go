@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"slices"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Consistency holds the results of the checks that Jepsen's queue checker (jepsen.tests.kafka) makes on offsets. A nil
@@ -135,7 +135,7 @@ type Observation struct {
 	TopicIndex *int `json:"topicIndex,omitempty"` // see Violation
 }
 
-// LedgerFile is the name of the ledger's file in a run's directory; see package workloads/ledger.
+// LedgerFile is the name of the ledger's file in a run's directory; see package workloads/internal/ledger.
 const LedgerFile = "ledger.bin"
 
 // MaxViolations is how many violations of each kind a ledger lists individually. The counts include all violations.

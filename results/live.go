@@ -4,7 +4,7 @@ import (
 	"io/fs"
 	"os"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 
 	"golang.org/x/sys/unix"
 )

@@ -3,7 +3,7 @@ package results
 import (
 	"slices"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Texts returns the English text of each message.

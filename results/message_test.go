@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"testing"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 func TestMessageRoundTrip(t *testing.T) {

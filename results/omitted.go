@@ -1,6 +1,6 @@
 package results
 
-import "rmqbench/results/i18n"
+import "rmqbench/internal/i18n"
 
 // Omitted returns how many successful messages are missing from the latencies of the operation, because their time was
 // negative or unknown. Delayed messages are not among them: the operation delivery has their times.

@@ -3,7 +3,7 @@ package results
 import (
 	"slices"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // MaxOutages bounds Run.Outages; the longest are kept.

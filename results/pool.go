@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // PhaseSamples returns the histogram of every latency in the summary, by Timing.Tag. The histograms come from

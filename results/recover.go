@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // unknownErrorKind is the kind of the errors in a recovered run: the timeline records only the number of

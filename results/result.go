@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Result is the verdict on a run in one word. Each Result has its own exit code, and is the same word in every format and

@@ -15,7 +15,7 @@ import (
 	"testing/fstest"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/santhosh-tekuri/jsonschema/v6"

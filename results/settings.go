@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/results/secret"
+	"rmqbench/internal/secret"
 )
 
 // isTargetSet reports whether a --set changed the target, not the workload.

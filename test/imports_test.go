@@ -13,36 +13,36 @@ import (
 
 // importRules are the walls of docs/design.md. A package that matches from may import, of this
 // module, only the packages that match one of the space-separated patterns in to. The first
-// matching rule applies, and a pattern that ends in /... also matches everything below it. All of the load generator may import results/i18n
-// and results/secret.
+// matching rule applies, and a pattern that ends in /... also matches everything below it. All of the load generator may import internal/i18n
+// and internal/secret.
 var importRules = []struct{ from, to string }{
 	{"cmd/...", "..."},
 	{"test/...", "..."},
-	{"results/i18n", ""},
-	{"results/secret", ""},
+	{"internal/i18n", ""},
+	{"internal/secret", ""},
 	{"results/...", "results/..."},
 	{"report/...", "report/... results"},
 
 	{"profiles/faults", ""},
-	{"profiles/strictyaml", ""},
+	{"internal/strictyaml", ""},
 	{"profiles/internal/rocketmq", "profiles/... " + clientPackages},
 	{"profiles/...", "profiles/... refbroker/admin"},
 
 	// The engine knows no protocol: it reaches a cluster through a driver.
-	{"workloads", "workloads/library profiles/faults profiles/strictyaml results"},
-	{"workloads/driver/wire", "workloads workloads/driver workloads/driver/rocketmq " + clientPackages},
-	{"workloads/driver/...", "workloads workloads/driver workloads/driver/rocketmq workloads/driver/grpcapi workloads/driver/peer"},
-	{"workloads/judge", "workloads workloads/arrival workloads/driver workloads/load/sysmon results"},
-	{"workloads/load/internal/generator", "workloads/load/internal/clock workloads/load/internal/failover workloads/load/sysmon " +
-		"workloads/arrival " + observationPackages + enginePackages},
-	{"workloads/load/internal/accounting", observationPackages + "workloads/judge workloads workloads/driver results"},
-	{"workloads/load/...", "workloads/load/... workloads/arrival workloads/judge workloads/ledger workloads/spool profiles " +
-		"profiles/faults results/diagnosis " + enginePackages},
-	{"workloads/runner", "workloads/... profiles/... results/... refbroker/filter"},
+	{"workloads", "workloads/library profiles/faults internal/strictyaml results"},
+	{"workloads/driver/wire", "workloads workloads/driver workloads/internal/drivers/rocketmq " + clientPackages},
+	{"workloads/driver/...", "workloads workloads/driver workloads/internal/drivers/rocketmq workloads/internal/drivers/grpcapi workloads/internal/drivers/peer"},
+	{"workloads/internal/judge", "workloads workloads/internal/arrival workloads/driver internal/sysmon results"},
+	{"workloads/internal/load/internal/generator", "workloads/internal/load/internal/clock workloads/internal/load/internal/failover internal/sysmon " +
+		"workloads/internal/arrival " + observationPackages + enginePackages},
+	{"workloads/internal/load/internal/accounting", observationPackages + "workloads/internal/judge workloads workloads/driver results"},
+	{"workloads/internal/load/...", "workloads/internal/load/... workloads/internal/arrival workloads/internal/judge workloads/internal/ledger internal/spool profiles " +
+		"profiles/faults workloads/internal/diagnosis " + enginePackages},
+	{"workloads/runner", "workloads/... profiles/... results/... internal/filter"},
 	{"workloads/capacity", "workloads/... profiles results"},
-	{"workloads/kubernetes", "workloads/runner profiles/kubectl results"},
-	{"workloads/sampling", "workloads/driver results " + clientPackages},
-	{"workloads/derive", "workloads workloads/driver workloads/driver/rocketmq workloads/payload " + clientPackages},
+	{"workloads/kubernetes", "workloads/runner internal/kubectl results"},
+	{"workloads/internal/sampling", "workloads/driver results " + clientPackages},
+	{"workloads/derive", "workloads workloads/driver workloads/internal/drivers/rocketmq workloads/internal/payload " + clientPackages},
 	{"workloads/calibrate", "workloads/... results " + clientPackages},
 	{"workloads/...", enginePackages},
 
@@ -69,14 +69,14 @@ var importRules = []struct{ from, to string }{
 const (
 	simulator = "refbroker/internal/sim/..." // which no other package may import
 
-	observationPackages = "workloads/load/internal/outage workloads/ledger workloads/load/internal/layout workloads/load/internal/observation workloads/load/internal/recorder "
+	observationPackages = "workloads/internal/load/internal/outage workloads/internal/ledger workloads/internal/load/internal/layout workloads/internal/load/internal/observation workloads/internal/load/internal/recorder "
 
 	clientPackages = "refbroker/admin refbroker/protocol/... refbroker/remoting"
-	enginePackages = "workloads workloads/driver workloads/payload workloads/internal/... results"
+	enginePackages = "workloads workloads/driver workloads/internal/payload workloads/internal/... results"
 	basePackages   = "refbroker/protocol/... refbroker/internal/budget refbroker/internal/conf refbroker/internal/jsonfile " +
 		"refbroker/internal/task refbroker/internal/vfs refbroker/internal/vnet"
-	nodePackages   = basePackages + " " + clientPackages + " refbroker/statictopic refbroker/internal/auth refbroker/internal/exporter"
-	brokerPackages = nodePackages + " refbroker/filter refbroker/internal/ha refbroker/internal/store refbroker/internal/timer"
+	nodePackages   = basePackages + " " + clientPackages + " internal/statictopic refbroker/internal/auth refbroker/internal/exporter"
+	brokerPackages = nodePackages + " internal/filter refbroker/internal/ha refbroker/internal/store refbroker/internal/timer"
 )
 
 type goPackage struct {
@@ -139,7 +139,7 @@ func forbidden(from string, imports []string) (bad []string, ruled bool) {
 			allowed := func(pattern string) bool {
 				return matches(pattern, path) && (matches(simulator, from) || !matches(simulator, path))
 			}
-			if ours && !((path == "results/i18n" || path == "results/secret") && !matches("refbroker/...", from)) && !slices.ContainsFunc(strings.Fields(rule.to), allowed) {
+			if ours && !((path == "internal/i18n" || path == "internal/secret") && !matches("refbroker/...", from)) && !slices.ContainsFunc(strings.Fields(rule.to), allowed) {
 				bad = append(bad, path)
 			}
 		}
@@ -178,14 +178,14 @@ func TestImportRules(t *testing.T) {
 		{"profiles", "os", false},
 		{"workloads", "rmqbench/profiles", true},
 		{"workloads", "rmqbench/profiles/faults", false},
-		{"workloads/judge", "rmqbench/workloads/load", true},
-		{"workloads/load", "rmqbench/profiles", false},
-		{"workloads/load", "rmqbench/refbroker/remoting", true},
-		{"workloads/load", "rmqbench/workloads/driver/wire", true},
-		{"workloads/ledger", "rmqbench/refbroker/protocol", true},
+		{"workloads/internal/judge", "rmqbench/workloads/internal/load", true},
+		{"workloads/internal/load", "rmqbench/profiles", false},
+		{"workloads/internal/load", "rmqbench/refbroker/remoting", true},
+		{"workloads/internal/load", "rmqbench/workloads/driver/wire", true},
+		{"workloads/internal/ledger", "rmqbench/refbroker/protocol", true},
 		{"workloads/runner", "rmqbench/refbroker/protocol", true},
 		{"workloads/runner", "rmqbench/report", true},
-		{"workloads/calibrate", "rmqbench/workloads/load", false},
+		{"workloads/calibrate", "rmqbench/workloads/internal/load", false},
 		{"workloads/calibrate", "rmqbench/profiles", true},
 		{"workloads/driver/wire", "rmqbench/refbroker/remoting", false},
 		{"workloads/driver/wire", "rmqbench/refbroker/internal/store", true},

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // readArrivals reads a rate, one arrival specification, or one of either for each producer group.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // A workload may come from a stranger, so its broker settings are limited to an allow list. No value can spell a path,

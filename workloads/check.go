@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // checkPlan reports the errors that involve more than one section. It skips checks that would only repeat an

@@ -3,8 +3,8 @@ package workloads
 import (
 	"slices"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // ConsumesOnly reports whether the plan has consumers and no producers. Its run measures the messages that others have

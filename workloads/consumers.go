@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 func (d *decoder) readConsumers(o *object) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // ContentKind names what a body contains.

@@ -6,7 +6,7 @@ import (
 	"sort"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // OpenEnded reports whether the target decides when the phase ends: it has a number of messages and a closed loop.

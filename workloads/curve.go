@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // curveLevels are the characters of a curve, from empty to full.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/profiles/strictyaml"
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/strictyaml"
 )
 
 // Short names for the parts of strictyaml that this package uses everywhere.

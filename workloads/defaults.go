@@ -3,8 +3,8 @@ package workloads
 import (
 	"slices"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // DefaultErrorRate is the share of the sends that may fail unless the workload allows more.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // distNames returns the allowed values of `distribution`.

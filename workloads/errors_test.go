@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rmqbench/profiles/strictyaml"
+	"rmqbench/internal/strictyaml"
 	"rmqbench/workloads/library"
 )
 

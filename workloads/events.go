@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // readEvents reads `members` at the start of a phase and the list `events`.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
-	"rmqbench/results/i18n"
 )
 
 // faultActions are the actions that a workload may use. Its faults end after their duration, so it needs no

@@ -20,8 +20,8 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/profiles/strictyaml"
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/strictyaml"
 )
 
 type (

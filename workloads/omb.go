@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"rmqbench/profiles/strictyaml"
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/strictyaml"
 )
 
 // ombKeys are the keys of a workload of the OpenMessaging Benchmark (OMB; Java: Workload), except the two that our

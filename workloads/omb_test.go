@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // ombSample is a workload in OMB's format. Tests append to it, since the last of duplicate keys counts.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 const (

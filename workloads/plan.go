@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 	"rmqbench/profiles/faults"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
 )
 
 // A Plan is a workload file after all checks, with every default filled in. It is pure

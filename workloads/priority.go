@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strconv"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // MaxPriority is the highest priority of a message; the lowest is 0. JMS has the same range.

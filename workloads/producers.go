@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 func (d *decoder) readProducers(o *object) {

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/profiles/strictyaml"
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/strictyaml"
 	"rmqbench/workloads/library"
 )
 

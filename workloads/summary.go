@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Summary describes what a run of the plan would do: the phases with planned counts and

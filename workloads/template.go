@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Field is the name of a placeholder in a template.

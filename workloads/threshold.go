@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // The operations and comparisons of thresholds.

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // MaxQueues bounds the queues of all topics of a plan on one broker. A broker maps at least one file for each queue,

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"rmqbench/profiles/strictyaml"
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/strictyaml"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // A workload may name any file, so no error quotes a file before a line of it has been recognized as a time.

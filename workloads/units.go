@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // A measure is a kind of quantity with its units. Among units with the same factor the

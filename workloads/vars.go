@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/profiles/strictyaml"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
+	"rmqbench/internal/strictyaml"
 )
 
 var (

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Bounds of the language. They prevent a typing error from overloading the machine.

@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	capacityreport "rmqbench/report/capacity"
 	"rmqbench/report/locale"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/capacity"
 	"rmqbench/workloads/runner"

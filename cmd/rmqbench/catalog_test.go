@@ -16,12 +16,12 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
 	"rmqbench/report/locale"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/grpcapi"
+	"rmqbench/workloads/internal/drivers/grpcapi"
 )
 
 const catalogFile = "../../report/locale/zh.json"
@@ -188,8 +188,8 @@ func (s *sourceTexts) addRejections() {
 		s.addFormat("rejection."+strings.TrimSpace(id)+".meaning", "", place)
 		s.addFormat("rejection."+strings.TrimSpace(id)+".help", "", place)
 	}
-	s.scanFiles("../../workloads/load/internal/recorder/*.go", `\bID: +"(\w+)"`, add)
-	s.scanFiles("../../workloads/driver/rocketmq/rejections.go", `\{(\d+),( )"[^"]*", "([^"]*)"`, add) // the code and the kind
+	s.scanFiles("../../workloads/internal/load/internal/recorder/*.go", `\bID: +"(\w+)"`, add)
+	s.scanFiles("../../workloads/internal/drivers/rocketmq/rejections.go", `\{(\d+),( )"[^"]*", "([^"]*)"`, add) // the code and the kind
 	for code := range int32(60_000) {
 		if e, ok := (grpcapi.Protocol{}).Explain(code, ""); ok {
 			add(e.ID, "grpcapi")

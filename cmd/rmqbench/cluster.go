@@ -14,12 +14,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 	"rmqbench/profiles"
 	"rmqbench/profiles/daemon"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
 	"rmqbench/workloads/runner"
 )
 

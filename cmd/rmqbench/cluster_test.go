@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/dirlock"
 	"rmqbench/profiles"
 	"rmqbench/profiles/daemon"
-	"rmqbench/profiles/dirlock"
 	"rmqbench/profiles/faults"
 )
 

@@ -13,12 +13,12 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/report"
 	"rmqbench/report/compare"
 	"rmqbench/report/locale"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/runner"
 )

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/term"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // confirm implements runner.Options.Confirm, by --yes or by a question on the terminal. A command with several runs

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 	"rmqbench/workloads/runner"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/derive"
 	"rmqbench/workloads/runner"

@@ -10,11 +10,11 @@ import (
 	"testing"
 
 	"rmqbench/cmd/internal/terminal"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/tty"
 	"rmqbench/report"
 	"rmqbench/report/live"
-	"rmqbench/report/tty"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // TestUntrustedTextIsEscaped gives commands runs, a workload and arguments whose names would

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/runner"
 )
 

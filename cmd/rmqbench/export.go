@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmqbench/cmd/internal/terminal"
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
 	"rmqbench/results/export"
-	"rmqbench/results/i18n"
 )
 
 type exportFlags struct {

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/report/features"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/runner"
 )
 

@@ -12,10 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/report/compare"
 	"rmqbench/report/gate"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 type gateFlags struct {

@@ -8,14 +8,13 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/stats"
 	"rmqbench/report"
 	"rmqbench/report/compare"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
-	"rmqbench/workloads/load"
 	"rmqbench/workloads/runner"
 )
 
@@ -65,7 +64,7 @@ func (t *interleavedSeries) checkComparable() error {
 // checkMetric rejects a metric that no variant can have. It accepts the empty name.
 func (t *interleavedSeries) checkMetric(name string) (err error) {
 	for _, j := range slices.Backward(t.jobs) { // so that the first variant's error is returned
-		if err = compare.CheckMetric(name, load.PossibleMetrics(j.Plan, name)); err == nil || name == "" {
+		if err = compare.CheckMetric(name, j.PossibleMetrics(name)); err == nil || name == "" {
 			return nil
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 	"rmqbench/workloads/kubernetes"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/report/locale"
-	"rmqbench/results/i18n"
 )
 
 // setLanguage takes the value of --lang. It accepts both "zh" and "zh_CN.UTF-8".

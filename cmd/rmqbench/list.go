@@ -3,9 +3,9 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 )
 

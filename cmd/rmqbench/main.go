@@ -24,13 +24,12 @@ import (
 	"golang.org/x/term"
 
 	"rmqbench/cmd/internal/terminal"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
+	"rmqbench/internal/spool"
+	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
-	"rmqbench/workloads/load"
 	"rmqbench/workloads/runner"
-	"rmqbench/workloads/spool"
 )
 
 func main() {
@@ -178,7 +177,7 @@ func (s *state) logf(format string, args ...any) {
 	stderr, text := s.stderr, s.sprintf(format, args...)
 	s.display.Offer(
 		func() { _, _ = io.WriteString(stderr, text) },
-		func(n int) { _, _ = io.WriteString(stderr, s.sprintf("%s\n", load.DescribeSkipped(n))) })
+		func(n int) { _, _ = io.WriteString(stderr, s.sprintf("%s\n", spool.DescribeSkipped(n))) })
 }
 
 // note writes a line to standard error.

@@ -13,10 +13,10 @@ import (
 	"sync"
 
 	"rmqbench/cmd/internal/terminal"
-	"rmqbench/profiles/dirlock"
+	"rmqbench/internal/dirlock"
+	"rmqbench/internal/i18n"
 	"rmqbench/report"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/runner"
 )
 

@@ -5,15 +5,14 @@ import (
 	"errors"
 	"path/filepath"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/spool"
+	"rmqbench/internal/tty"
 	"rmqbench/report"
 	"rmqbench/report/live"
-	"rmqbench/report/tty"
 	"rmqbench/results"
 	"rmqbench/results/export"
-	"rmqbench/results/i18n"
-	"rmqbench/workloads/load"
 	"rmqbench/workloads/runner"
-	"rmqbench/workloads/spool"
 )
 
 // runPrinter is the runner.SeriesObserver of the commands. It shows each run while it is in progress,
@@ -152,7 +151,7 @@ func (v *liveView) Note(text i18n.Message) {
 	v.display.Offer(func() { _ = v.live.Note(text) }, v.reportSkip)
 }
 
-func (v *liveView) reportSkip(n int) { _ = v.live.Note(load.DescribeSkipped(n)) }
+func (v *liveView) reportSkip(n int) { _ = v.live.Note(spool.DescribeSkipped(n)) }
 
 func (v *liveView) done() {
 	v.display.Add(func() { _ = v.live.Done() })

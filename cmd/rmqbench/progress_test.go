@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/spool"
 	"rmqbench/results"
 	"rmqbench/results/export"
-	"rmqbench/results/i18n"
-	"rmqbench/workloads/spool"
 )
 
 // While nobody reads the output, notes and progress return, and /metrics is current. The reader then learns what it missed.

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"rmqbench/profiles/strictyaml"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/strictyaml"
 	"rmqbench/refbroker/cli"
-	"rmqbench/results/i18n"
 )
 
 const firstSteps = `rmqbench shows what a RocketMQ cluster does when it is busy, or when part of it dies.

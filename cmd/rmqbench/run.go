@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
 	"rmqbench/results"
 	"rmqbench/results/export"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
 	"rmqbench/workloads/calibrate"
 	"rmqbench/workloads/runner"
 )

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/runner"
 )
 

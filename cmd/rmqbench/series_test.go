@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/cli"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/runner"
 )
 

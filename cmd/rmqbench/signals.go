@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // interrupts turns signals into the cancellation of contexts, once listen has been called. Until then

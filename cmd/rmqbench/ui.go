@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/report/ui"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
-	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/runner"
 )
 
 const defaultUIAddress = "127.0.0.1:9465"
@@ -63,7 +63,7 @@ func (s *state) serveUI(flag, address, dir string) (*ui.Server, error) {
 	if !isAddress(address) {
 		return nil, usagef("%s=%s: want HOST:PORT, for example %s", flag, address, defaultUIAddress)
 	}
-	opt := ui.Options{Dir: dir, Lang: s.language(), Recover: ledger.Recover}
+	opt := ui.Options{Dir: dir, Lang: s.language(), Recover: runner.RecoverLedger}
 	server, err := ui.Listen(address, opt)
 	if errors.Is(err, syscall.EADDRINUSE) && address == defaultUIAddress {
 		server, err = ui.Listen("127.0.0.1:0", opt)

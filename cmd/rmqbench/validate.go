@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 	"rmqbench/profiles"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
 	"rmqbench/workloads"
 	"rmqbench/workloads/runner"
 )

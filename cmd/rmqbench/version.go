@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/javadist"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/runner"
 )
 

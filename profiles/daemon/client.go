@@ -14,11 +14,11 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/dirlock"
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
-	"rmqbench/profiles/dirlock"
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 var (

@@ -23,11 +23,11 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/internal/dirlock"
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
-	"rmqbench/profiles/dirlock"
 	"rmqbench/profiles/faults"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 // Entries of a cluster's directory.

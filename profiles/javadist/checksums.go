@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 //go:embed checksums

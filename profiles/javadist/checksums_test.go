@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 func TestDownloadsAreVerified(t *testing.T) {

@@ -3,7 +3,7 @@ package javadist
 import (
 	"encoding/binary"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // javaClass is the part of a Java class file that describes settings. The format is in chapter 4

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 func TestFlags(t *testing.T) {

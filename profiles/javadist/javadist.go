@@ -17,9 +17,9 @@ import (
 	"strconv"
 	"strings"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/internal/proc"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 // ErrNoJava is wrapped by errors that mean that this machine cannot run a Java server. Their text

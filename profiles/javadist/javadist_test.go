@@ -11,7 +11,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 func WriteScript(t *testing.T, path, text string) {

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/profiles/dirlock"
+	"rmqbench/internal/dirlock"
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/internal/proc"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 // Product is a server that runs from artifacts in Maven's repository.

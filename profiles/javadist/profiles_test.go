@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/profiles/javadist"
-	"rmqbench/results/i18n"
 )
 
 func TestNoJava(t *testing.T) {

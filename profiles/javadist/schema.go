@@ -12,7 +12,7 @@ import (
 	"strings"
 	"unicode"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 var mainClasses = map[string]string{

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // PeerGroup is the name of the one broker group of a peer.

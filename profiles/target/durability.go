@@ -1,6 +1,6 @@
 package target
 
-import "rmqbench/results/i18n"
+import "rmqbench/internal/i18n"
 
 // Durability is the promise behind an acknowledgement.
 type Durability string

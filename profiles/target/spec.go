@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
-	"rmqbench/results/i18n"
 )
 
 // System is a messaging system. Those other than RocketMQ are called peers.

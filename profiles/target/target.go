@@ -13,9 +13,9 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
 	"rmqbench/refbroker/admin"
-	"rmqbench/results/i18n"
 )
 
 // Adapter has what is specific to one messaging system. It is created for one Spec and Options.

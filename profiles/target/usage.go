@@ -1,6 +1,6 @@
 package target
 
-import "rmqbench/results/i18n"
+import "rmqbench/internal/i18n"
 
 // ErrUsage is wrapped by errors that the input causes, so that trying again cannot succeed.
 var ErrUsage = i18n.Errorf("invalid usage or input")

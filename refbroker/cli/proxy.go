@@ -17,11 +17,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmqbench/internal/fastjson"
 	"rmqbench/refbroker/internal/broker"
 	"rmqbench/refbroker/internal/conf"
 	"rmqbench/refbroker/internal/exporter"
 	"rmqbench/refbroker/internal/proxy"
-	"rmqbench/refbroker/protocol/fastjson"
 	"rmqbench/refbroker/remoting"
 )
 

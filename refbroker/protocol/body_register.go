@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmqbench/refbroker/protocol/fastjson"
+	"rmqbench/internal/fastjson"
 )
 
 // RegisterBrokerBody is the body of REGISTER_BROKER. It has two forms. The

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"rmqbench/refbroker/protocol/fastjson"
+	"rmqbench/internal/fastjson"
 )
 
 // maxFields bounds the fields of one command, so that a frame cannot make its

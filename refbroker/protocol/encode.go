@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"sync"
 
-	"rmqbench/refbroker/protocol/fastjson"
+	"rmqbench/internal/fastjson"
 )
 
 // The frame of a command, as in RocketMQ's RemotingCommand (integers big-endian):

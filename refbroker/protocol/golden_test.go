@@ -15,7 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"rmqbench/refbroker/protocol/fastjson"
+	"rmqbench/internal/fastjson"
 )
 
 // golden is a frame that went over the wire between RocketMQ's own programs;

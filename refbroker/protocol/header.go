@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/refbroker/protocol/fastjson"
+	"rmqbench/internal/fastjson"
 )
 
 //go:generate go run ./internal/headergen

@@ -20,10 +20,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"rmqbench/internal/fastjson"
+	"rmqbench/internal/profilestest"
 	"rmqbench/profiles/javadist"
-	"rmqbench/profiles/profilestest"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/refbroker/protocol/fastjson"
 )
 
 // javaClasses are the classes of Java's bodies by our types, below

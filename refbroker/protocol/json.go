@@ -1,6 +1,6 @@
 package protocol
 
-import "rmqbench/refbroker/protocol/fastjson"
+import "rmqbench/internal/fastjson"
 
 // DecodedLimit returns how many bytes of slices and maps a request body of size bytes may decode to: eight
 // times its size for small bodies, falling to twice its size for large ones. Bodies of real clients decode to

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/refbroker/protocol/fastjson"
+	"rmqbench/internal/fastjson"
 )
 
 // Start positions of a group without offsets (PopMessageRequestHeader.InitMode).

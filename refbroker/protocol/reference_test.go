@@ -11,7 +11,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"rmqbench/refbroker/protocol/fastjson"
+	"rmqbench/internal/fastjson"
 )
 
 // The tests here compare the codec with a reference that has no shortcuts, and handles one byte at a time.

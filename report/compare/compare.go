@@ -15,13 +15,13 @@ import (
 
 	"github.com/agnivade/levenshtein"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/stats"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // ErrTooFewRuns reports a comparison of fewer than two runs.

@@ -12,14 +12,14 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/stats"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
-	"rmqbench/report/tty"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // testRun is one run of a comparison: a short synthetic run, and what is different

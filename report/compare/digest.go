@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/stats"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
-	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -1,6 +1,6 @@
 package compare
 
-import "rmqbench/report/tty"
+import "rmqbench/internal/tty"
 
 // Text returns the whole document, of which Summary shows a part.
 func (c *Comparison) Text(o tty.Options) string { return c.document().Text(o, nil) }

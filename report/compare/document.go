@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/stats"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
 	"rmqbench/results"
 )
 

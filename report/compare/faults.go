@@ -3,11 +3,11 @@ package compare
 import (
 	"slices"
 
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/tty"
 	"rmqbench/report"
 	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/internal/timeline"
-	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -6,10 +6,10 @@ import (
 	"math"
 	"slices"
 
+	"rmqbench/internal/stats"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
 	"rmqbench/results"
 )
 

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/stats"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
-	"rmqbench/report/tty"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // dimension is a property in which variants may differ.

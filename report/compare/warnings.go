@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/stats"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/internal/timeline"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 func (c *Comparison) collectWarnings(all []*timeline.Timeline) {

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

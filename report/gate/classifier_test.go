@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/stats"
 	"rmqbench/report/internal/reporttest"
-	"rmqbench/report/stats"
 	"rmqbench/results"
 )
 

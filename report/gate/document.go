@@ -10,12 +10,12 @@ import (
 
 	"gonum.org/v1/plot/plotter"
 
+	"rmqbench/internal/stats"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
-	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

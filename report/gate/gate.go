@@ -13,11 +13,11 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/stats"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // Options configure a gate. docs/reference/gate.md gives the rates of false alarms and misses for the zero value.

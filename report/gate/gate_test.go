@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/stats"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
-	"rmqbench/report/tty"
 	"rmqbench/results"
 )
 

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/stats"
 	"rmqbench/report/internal/present"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // The elements of a JUnit file as Jenkins, GitLab and others read it. There is no

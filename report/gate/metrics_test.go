@@ -11,7 +11,7 @@ import (
 	"rmqbench/results"
 	"rmqbench/results/export"
 	"rmqbench/workloads"
-	"rmqbench/workloads/judge"
+	"rmqbench/workloads/internal/judge"
 )
 
 const everyFeature = `

@@ -14,10 +14,10 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/tty"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // Mode selects the output format.

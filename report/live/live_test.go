@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/reporttest"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // snapshot is the state of a run after n of 20 seconds.

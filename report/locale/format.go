@@ -11,7 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // None stands for a missing value, for example a percentile with too few samples.

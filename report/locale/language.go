@@ -5,7 +5,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Language is a language of reports. The zero value behaves as English.

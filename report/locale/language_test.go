@@ -5,7 +5,7 @@ import (
 	"io"
 	"testing"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 func TestSprintf(t *testing.T) {

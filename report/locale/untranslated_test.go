@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // sourceScan finds untranslated texts in the source of the report packages.

@@ -11,11 +11,11 @@ import (
 	"slices"
 	"syscall"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/report"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // runFiles is the directory id within root. It opens nothing outside root, and no link or pipe in place of a file.

@@ -16,12 +16,12 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/report"
 	"rmqbench/report/compare"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 var (

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 func TestLivePageFollowsASeries(t *testing.T) {

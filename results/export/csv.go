@@ -14,8 +14,8 @@ import (
 	"strconv"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // Columns of CSV: one row for each run, phase, group, operation and metric. Name is

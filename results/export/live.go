@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // Endpoint serves the latest snapshot of a run to Prometheus. Counters restart from zero with each run of a

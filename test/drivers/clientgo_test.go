@@ -19,8 +19,8 @@ import (
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/clientgo"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/drivers/clientgo"
 )
 
 // These tests check that the driver client-go does what workloads ask of it, on both

@@ -14,9 +14,9 @@ import (
 	"rmqbench/profiles"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/clientgrpc"
-	"rmqbench/workloads/driver/grpc"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/drivers/clientgrpc"
+	"rmqbench/workloads/internal/drivers/grpc"
 )
 
 // BenchmarkGRPCDrivers reports how many messages of 1 KiB each gRPC driver moves per second of this process's CPU

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/secret"
 	"rmqbench/profiles/faults"
-	"rmqbench/results/secret"
 	"rmqbench/test/internal/harness"
 )
 

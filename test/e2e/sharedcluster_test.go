@@ -17,8 +17,8 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/clientgo"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/drivers/clientgo"
 )
 
 // TestSharedCluster checks that runs do no harm to the other users of a cluster.

@@ -12,10 +12,10 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/clientgo"
-	"rmqbench/workloads/driver/clientgrpc"
-	"rmqbench/workloads/driver/grpc"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/drivers/clientgo"
+	"rmqbench/workloads/internal/drivers/clientgrpc"
+	"rmqbench/workloads/internal/drivers/grpc"
 )
 
 var quiet = slog.New(slog.DiscardHandler)

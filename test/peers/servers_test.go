@@ -8,15 +8,15 @@ import (
 	"slices"
 	"testing"
 
+	"rmqbench/internal/filter"
 	"rmqbench/profiles"
-	"rmqbench/refbroker/filter"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/amqp"
-	"rmqbench/workloads/driver/amqp091"
-	"rmqbench/workloads/driver/kafka"
-	"rmqbench/workloads/driver/rocketmq"
+	"rmqbench/workloads/internal/drivers/amqp"
+	"rmqbench/workloads/internal/drivers/amqp091"
+	"rmqbench/workloads/internal/drivers/kafka"
+	"rmqbench/workloads/internal/drivers/rocketmq"
 )
 
 // peer is a system with its driver. Its profiles are SYSTEM-single and SYSTEM-external.

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"

@@ -12,7 +12,7 @@ import (
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/workloads/payload"
+	"rmqbench/workloads/internal/payload"
 )
 
 // probeKeyPrefix marks the messages with which a run checks, after its load, that the target still serves. They are in no

@@ -13,7 +13,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/load"
 )
 
 // outage is a fault that shuts all queues of the target for a time, and

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"rmqbench/test/internal/harness"
-	"rmqbench/workloads/driver/clientgrpc"
+	"rmqbench/workloads/internal/drivers/clientgrpc"
 )
 
 // TestFindsWhatWasPlantedOverGRPC runs short versions of the main scenarios; the soak test has them all. The official

@@ -11,8 +11,8 @@ import (
 	"rmqbench/results"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads"
-	"rmqbench/workloads/driver/clientgo"
-	"rmqbench/workloads/driver/clientgrpc"
+	"rmqbench/workloads/internal/drivers/clientgo"
+	"rmqbench/workloads/internal/drivers/clientgrpc"
 )
 
 const (

@@ -14,11 +14,11 @@ import (
 
 	"rmqbench/results"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/clientgo"
-	"rmqbench/workloads/driver/clientgrpc"
-	"rmqbench/workloads/driver/grpc"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/drivers/clientgo"
+	"rmqbench/workloads/internal/drivers/clientgrpc"
+	"rmqbench/workloads/internal/drivers/grpc"
+	"rmqbench/workloads/internal/load"
 )
 
 var quiet = slog.New(slog.DiscardHandler)

@@ -8,7 +8,7 @@ import (
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/workloads/payload"
+	"rmqbench/workloads/internal/payload"
 )
 
 // peer sends raw requests to a target.

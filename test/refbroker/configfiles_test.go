@@ -16,8 +16,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rmqbench/internal/fastjson"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/refbroker/protocol/fastjson"
 	"rmqbench/test/internal/harness"
 )
 

@@ -20,8 +20,8 @@ import (
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	msgledger "rmqbench/workloads/ledger"
-	"rmqbench/workloads/payload"
+	msgledger "rmqbench/workloads/internal/ledger"
+	"rmqbench/workloads/internal/payload"
 )
 
 const (

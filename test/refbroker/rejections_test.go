@@ -15,7 +15,7 @@ import (
 )
 
 // rejectionFile lists brokers' remarks with their kinds. The tests of the drivers' explanations use it.
-const rejectionFile = "../../workloads/driver/rocketmq/testdata/rejections.tsv"
+const rejectionFile = "../../workloads/internal/drivers/rocketmq/testdata/rejections.tsv"
 
 // TestRejections provokes many kinds of rejection, and checks that rejectionFile has each response.
 func TestRejections(t *testing.T) {

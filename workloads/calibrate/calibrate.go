@@ -14,9 +14,9 @@ import (
 
 	"github.com/prometheus/procfs"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/load"
 )
 
 // Options configure Measure.

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"sync"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/results/i18n"
 )
 
 // echoReady is what the server prints once it listens, followed by its address.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // MaxAge is how long a calibration is used. After that, the disk, the kernel or the

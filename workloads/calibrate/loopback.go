@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
+	"rmqbench/internal/closedloop"
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
-	"rmqbench/workloads/calibrate/closedloop"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
 )

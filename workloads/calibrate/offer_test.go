@@ -10,7 +10,7 @@ import (
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/load"
 )
 
 // This file compares the rate that the load engine reaches with the wire driver to the

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Outcome is the result of a step.

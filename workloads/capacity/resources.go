@@ -11,11 +11,11 @@ import (
 
 	"github.com/prometheus/procfs"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
-	"rmqbench/workloads/driver/clientgo"
+	"rmqbench/workloads/internal/drivers/clientgo"
 	"rmqbench/workloads/runner"
 )
 

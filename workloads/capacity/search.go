@@ -22,9 +22,9 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/runner"
 )

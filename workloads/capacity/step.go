@@ -4,10 +4,10 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
-	"rmqbench/workloads/judge"
+	"rmqbench/workloads/internal/judge"
 )
 
 func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonitor) *results.CapacityStep {

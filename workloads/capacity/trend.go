@@ -7,8 +7,8 @@ import (
 
 	"github.com/montanaflynn/stats"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 )
 

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
 

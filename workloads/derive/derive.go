@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 )
 

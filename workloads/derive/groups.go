@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )

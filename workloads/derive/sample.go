@@ -14,8 +14,8 @@ import (
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/rocketmq"
-	"rmqbench/workloads/payload"
+	"rmqbench/workloads/internal/drivers/rocketmq"
+	"rmqbench/workloads/internal/payload"
 )
 
 // pullSize is the most that a broker returns for one pull by default (maxTransferCountOnMessageInMemory).

@@ -13,10 +13,10 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
-	"rmqbench/workloads/payload"
+	"rmqbench/workloads/internal/payload"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // Admin is administrative access to a target. Beyond Close it implements any subset of the small

@@ -3,7 +3,7 @@ package driver
 import (
 	"testing"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 )
 

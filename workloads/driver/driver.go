@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 )
 

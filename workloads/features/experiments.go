@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )

@@ -11,8 +11,8 @@ import (
 	"fmt"
 	"slices"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )

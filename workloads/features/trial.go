@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 )

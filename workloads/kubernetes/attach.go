@@ -5,7 +5,7 @@ import (
 	"io"
 	"sync"
 
-	"rmqbench/profiles/kubectl"
+	"rmqbench/internal/kubectl"
 )
 
 const (

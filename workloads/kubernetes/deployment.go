@@ -17,8 +17,8 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/profiles/kubectl"
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/kubectl"
 	"rmqbench/workloads/runner"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 	"rmqbench/workloads/runner"
 )
 

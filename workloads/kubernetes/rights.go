@@ -3,8 +3,8 @@ package kubernetes
 import (
 	"context"
 
-	"rmqbench/profiles/kubectl"
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/kubectl"
 	"rmqbench/workloads/runner"
 )
 

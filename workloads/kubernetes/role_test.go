@@ -8,7 +8,7 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"rmqbench/profiles/kubectl"
+	"rmqbench/internal/kubectl"
 )
 
 // The Role grants every required right, and nothing else.

@@ -10,8 +10,8 @@ import (
 	"time"
 	"unicode"
 
-	"rmqbench/profiles/kubectl"
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/kubectl"
 )
 
 const (

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"syscall"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"

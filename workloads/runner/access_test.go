@@ -10,11 +10,11 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/secret"
 	"rmqbench/profiles"
 	"rmqbench/refbroker/cli"
 	"rmqbench/refbroker/remoting"
 	"rmqbench/results"
-	"rmqbench/results/secret"
 	"rmqbench/workloads/driver"
 )
 

@@ -7,12 +7,12 @@ import (
 	"strings"
 	"sync"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/load"
 )
 
 // History holds the IDs of the runs of one command. An overloaded run leaves messages in existing groups, and a later run

@@ -8,15 +8,15 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/filter"
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
-	"rmqbench/refbroker/filter"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/rocketmq"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/drivers/rocketmq"
 )
 
 // checkCompatible returns an error if the target and the driver ("" for any) cannot run plan. It removes the

@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
-	"rmqbench/workloads/judge"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/load"
 )
 
 func TestCheckFaults(t *testing.T) {

@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/load"
 )
 
 // confirm asks the user through Options.Confirm. A refusal wraps ErrUsage.

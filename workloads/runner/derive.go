@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"rmqbench/workloads/derive"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/load"
 )
 
 // Derive returns a workload that resembles the stored traffic of the external RocketMQ cluster that o.Profile and o.Set

@@ -5,16 +5,16 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/amqp"
-	"rmqbench/workloads/driver/amqp091"
-	"rmqbench/workloads/driver/clientgo"
-	"rmqbench/workloads/driver/clientgrpc"
-	"rmqbench/workloads/driver/grpc"
-	"rmqbench/workloads/driver/kafka"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/drivers/amqp"
+	"rmqbench/workloads/internal/drivers/amqp091"
+	"rmqbench/workloads/internal/drivers/clientgo"
+	"rmqbench/workloads/internal/drivers/clientgrpc"
+	"rmqbench/workloads/internal/drivers/grpc"
+	"rmqbench/workloads/internal/drivers/kafka"
 )
 
 // DefaultDriver is the official Go client, which measures what applications see.

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 	"rmqbench/profiles"
 	"rmqbench/profiles/target"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
 )
 
 // applyDurability tunes p and s.broker for the durability of p. The user's own overrides take precedence.

@@ -11,14 +11,14 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/clientgo"
 	"rmqbench/workloads/features"
+	"rmqbench/workloads/internal/drivers/clientgo"
 )
 
 // PrepareFeatures returns a job for each profile, for Job.Features. It ignores o.Workload, o.Profile and o.Driver:

@@ -16,11 +16,11 @@ import (
 	"syscall"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
+	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/rpc"
-	"rmqbench/workloads/load"
 )
 
 // The environment of a generator process.

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
+	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/rpc"
-	"rmqbench/workloads/load"
 )
 
 // exitTimeout is how long a generator may take to stop once its coordinator is gone.

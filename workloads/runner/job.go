@@ -27,16 +27,16 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/kubectl"
 	"rmqbench/profiles"
 	"rmqbench/profiles/javadist"
-	"rmqbench/profiles/kubectl"
 	"rmqbench/profiles/target"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/load"
 )
 
 // ErrUsage is wrapped by errors that invalid input causes. Retrying with the same input cannot succeed.
@@ -312,6 +312,12 @@ func (j *Job) Describe() *results.Run {
 			Settings: map[string]string{}, ClientOnly: j.Profile.ClientOnly(),
 		},
 	}
+}
+
+// PossibleMetrics lists the names of the metrics that a run of the job can have. Any broker and any percentile is
+// possible, so the list has only the broker and the percentile that the name wanted contains.
+func (j *Job) PossibleMetrics(wanted string) []results.Metric {
+	return load.PossibleMetrics(j.Plan, wanted)
 }
 
 // WarmsUp reports whether the target gets warm-up load before the run. Only Java nodes do.

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/load"
 )
 
 // A run that is killed cannot delete its topics and groups, and its machine may be gone too. Leftovers must therefore

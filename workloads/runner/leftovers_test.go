@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/load"
 )
 
 func TestOwnNames(t *testing.T) {

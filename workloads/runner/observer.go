@@ -1,10 +1,9 @@
 package runner
 
 import (
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/spool"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
-	"rmqbench/workloads/load"
-	"rmqbench/workloads/spool"
 )
 
 const (
@@ -33,4 +32,4 @@ func (o spooledObserver) LoadStarting(run *results.Run) {
 	}
 }
 
-func (o spooledObserver) reportSkip(n int) { o.next.Note(load.DescribeSkipped(n)) }
+func (o spooledObserver) reportSkip(n int) { o.next.Note(spool.DescribeSkipped(n)) }

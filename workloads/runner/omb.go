@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"rmqbench/results"
-	"rmqbench/results/diagnosis"
-	"rmqbench/workloads/ledger"
+	"rmqbench/workloads/internal/diagnosis"
+	"rmqbench/workloads/internal/ledger"
 )
 
 // Open reads the run in dir. If its generator was killed, the summary and the ledger are recovered
@@ -20,6 +20,9 @@ func Open(dir string) (*results.Record, error) { return withLedger(results.Open(
 func OpenArchive(file, into string) (*results.Record, error) {
 	return withLedger(results.OpenArchive(file, into))
 }
+
+// RecoverLedger completes the record of a killed run with the ledger that the run had saved. Open does that itself.
+func RecoverLedger(rec *results.Record) { ledger.Recover(rec) }
 
 func withLedger(rec *results.Record, err error) (*results.Record, error) {
 	if err == nil {

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 )
 

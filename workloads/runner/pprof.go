@@ -19,9 +19,9 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/internal/rpc"
 )
 

@@ -11,12 +11,12 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/grpcapi"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/drivers/grpcapi"
 )
 
 // port is an address of an external target, and what was found there.

@@ -11,11 +11,11 @@ import (
 	"slices"
 	"sync"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
+	"rmqbench/workloads/internal/judge"
 	"rmqbench/workloads/internal/rpc"
-	"rmqbench/workloads/judge"
 )
 
 // Remote is a coordinator in another process, which can reach a target that this process cannot reach; see

@@ -14,10 +14,10 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
+	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/rpc"
-	"rmqbench/workloads/load"
 )
 
 // These are the methods that a Remote calls on its coordinator. After starting a run, the Remote polls until it gets an

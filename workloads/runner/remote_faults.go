@@ -3,8 +3,8 @@ package runner
 import (
 	"context"
 
+	"rmqbench/internal/kubectl"
 	"rmqbench/profiles"
-	"rmqbench/profiles/kubectl"
 	"rmqbench/workloads/internal/rpc"
 )
 

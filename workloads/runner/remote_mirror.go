@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // replacedFiles are the files of a run that are replaced as a whole. The other files are append-only.

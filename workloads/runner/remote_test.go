@@ -18,11 +18,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/refbroker"
 	"rmqbench/refbroker/admin"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/internal/rpc"

@@ -15,19 +15,19 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/internal/dirlock"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/spool"
 	"rmqbench/profiles"
-	"rmqbench/profiles/dirlock"
 	"rmqbench/results"
-	"rmqbench/results/diagnosis"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/calibrate"
 	"rmqbench/workloads/driver"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/judge"
-	"rmqbench/workloads/load"
-	"rmqbench/workloads/sampling"
-	"rmqbench/workloads/spool"
+	"rmqbench/workloads/internal/diagnosis"
+	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/load"
+	"rmqbench/workloads/internal/sampling"
 )
 
 // Observer follows a run. Its methods are called one at a time. A run waits for them only when its results are saved. An

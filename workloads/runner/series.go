@@ -16,8 +16,8 @@ import (
 
 	"github.com/prometheus/procfs"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
 

@@ -10,12 +10,12 @@ import (
 	"strconv"
 	"strings"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
 	"rmqbench/workloads"
-	"rmqbench/workloads/payload"
+	"rmqbench/workloads/internal/payload"
 )
 
 // reportedSettings are the settings of an external broker that a report shows.

@@ -5,12 +5,12 @@ import (
 	"path/filepath"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
+	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/load"
 	"rmqbench/workloads/internal/rpc"
-	"rmqbench/workloads/judge"
-	"rmqbench/workloads/load"
 )
 
 // assignment is what a generator needs for one run: the job, and what the coordinator has learned about the target.

@@ -12,14 +12,14 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/internal/dirlock"
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
-	"rmqbench/profiles/dirlock"
 	"rmqbench/profiles/faults"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver/wire"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/load"
 
 	"rmqbench/workloads/driver"
 )

@@ -12,11 +12,11 @@ import (
 
 	"github.com/prometheus/procfs"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/load"
+	"rmqbench/workloads/internal/load"
 )
 
 // Java nodes are slow until the JIT has compiled their hot code. Four brokers on two cores took 90 s, in which their

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 const (

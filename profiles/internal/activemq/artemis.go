@@ -14,9 +14,9 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 type artemis struct {

@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 	"regexp"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 // classicMain stands in for activemq-console, which has the main class but needs Spring and a whole installation.

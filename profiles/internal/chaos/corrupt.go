@@ -8,8 +8,8 @@ import (
 	"math/rand/v2"
 	"os"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
-	"rmqbench/results/i18n"
 )
 
 // Corrupt damages each file that matches pattern or is below a directory that does, and returns a sentence about each.

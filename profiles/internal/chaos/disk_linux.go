@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/internal/proc"
-	"rmqbench/results/i18n"
 )
 
 // diskSize is the size of a private file system. It holds the files that a broker preallocates

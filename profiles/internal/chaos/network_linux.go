@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // unshareNetwork moves the calling thread to a new network namespace with only a loopback device.

@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
-	"rmqbench/results/i18n"
 )
 
 // Options select the faults that a sandbox supports.

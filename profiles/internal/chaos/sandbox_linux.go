@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
-	"rmqbench/results/i18n"
 )
 
 // NewSandbox creates a sandbox. The caller must close it.

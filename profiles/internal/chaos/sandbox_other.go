@@ -6,8 +6,8 @@ import (
 	"net"
 	"syscall"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/faults"
-	"rmqbench/results/i18n"
 )
 
 var errNeedsLinux = i18n.Errorf("network and disk faults and power cuts need Linux; kill, stop, restart, freeze and corrupt work here")

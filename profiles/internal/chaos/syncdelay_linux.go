@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // syncCalls are the system calls that wait until data is on the disk.

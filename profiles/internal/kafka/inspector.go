@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 const requestTimeout = 2 * time.Second

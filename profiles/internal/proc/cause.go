@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // An error quotes as the cause at most maxCauses lines, of maxCauseLength characters.

@@ -6,7 +6,7 @@ import (
 	"os/exec"
 	"syscall"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // watchdogScript kills its own process group when its standard input is closed. It ignores the

@@ -24,7 +24,7 @@ import (
 	"syscall"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // outputTimeout is how long to read the output of a process after it has exited. A grandchild may

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 const requestTimeout = 2 * time.Second

@@ -17,8 +17,8 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 //go:embed rmqbench_epmd.erl

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/profiles/strictyaml"
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/strictyaml"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 const (

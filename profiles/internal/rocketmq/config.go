@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"rmqbench/internal/properties"
 	"rmqbench/profiles/target"
-	"rmqbench/refbroker/protocol/properties"
 )
 
 // userSettings returns the settings that the user has given a node. Those of the node override those

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strconv"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {

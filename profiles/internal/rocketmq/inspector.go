@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/target"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results/i18n"
 )
 
 // requestTimeout is how long a node may take to respond. A frozen node never does.

@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 const (

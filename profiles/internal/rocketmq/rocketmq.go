@@ -11,8 +11,8 @@ import (
 	"regexp"
 	"slices"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 type adapter struct {

@@ -9,11 +9,11 @@ import (
 	"strconv"
 	"strings"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
+	"rmqbench/internal/strictyaml"
 	"rmqbench/profiles/javadist"
-	"rmqbench/profiles/strictyaml"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
-	"rmqbench/results/secret"
 )
 
 func (a *adapter) CheckSettings(ctx context.Context, opt target.CheckOptions) error {

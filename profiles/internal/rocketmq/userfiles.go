@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/properties"
 	"rmqbench/profiles/target"
-	"rmqbench/refbroker/protocol/properties"
-	"rmqbench/results/i18n"
 )
 
 // locationKey matches the keys, beyond managedKeys, that would make a node use the ports or directories of the

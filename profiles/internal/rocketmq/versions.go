@@ -4,9 +4,9 @@ import (
 	"maps"
 	"slices"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/profiles/javadist"
 	"rmqbench/profiles/target"
-	"rmqbench/results/i18n"
 )
 
 // The features that a profile needs. Those that a workload needs have their names from the workload language.

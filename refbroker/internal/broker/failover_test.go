@@ -14,12 +14,12 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/internal/vfs/vfstest"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/refbroker/statictopic"
 )
 
 func (p *peer) isMaster() bool { return p.b.role.IsMaster() }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -19,7 +20,6 @@ import (
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/refbroker/statictopic"
 )
 
 // TestSlave follows topics, groups, messages and offsets to a slave, which is

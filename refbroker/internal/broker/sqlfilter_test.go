@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/refbroker/filter"
+	"rmqbench/internal/filter"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/store"

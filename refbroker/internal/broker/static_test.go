@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/clients"
 	"rmqbench/refbroker/internal/broker/meta"
@@ -21,7 +22,6 @@ import (
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/refbroker/statictopic"
 )
 
 // pair is two brokers with a static topic T.

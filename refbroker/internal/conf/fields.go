@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"reflect"
-	"rmqbench/refbroker/protocol/properties"
+	"rmqbench/internal/properties"
 	"slices"
 	"strconv"
 	"strings"

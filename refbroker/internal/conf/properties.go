@@ -13,7 +13,7 @@ import (
 	"regexp"
 	"slices"
 
-	"rmqbench/refbroker/protocol/properties"
+	"rmqbench/internal/properties"
 )
 
 // Entry is one key with its value and the line it begins on.

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"rmqbench/profiles/profilestest"
+	"rmqbench/internal/profilestest"
 	"rmqbench/refbroker/internal/store/storetest"
 )
 

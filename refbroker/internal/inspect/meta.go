@@ -10,10 +10,10 @@ import (
 	"math"
 	"os"
 
+	"rmqbench/internal/fastjson"
 	"rmqbench/refbroker/internal/jsonfile"
 	"rmqbench/refbroker/internal/vfs"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/refbroker/protocol/fastjson"
 )
 
 // Checkpoint is the checkpoint file. Times are store times in ms.

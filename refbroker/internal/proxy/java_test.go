@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/profilestest"
 	"rmqbench/profiles"
 	"rmqbench/profiles/javadist"
-	"rmqbench/profiles/profilestest"
-	"rmqbench/results/i18n"
 )
 
 // javaCluster starts a name server and a broker of Apache RocketMQ, and returns their

@@ -19,7 +19,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"rmqbench/profiles/profilestest"
+	"rmqbench/internal/profilestest"
 	"rmqbench/refbroker/internal/store/storetest"
 	"rmqbench/refbroker/protocol"
 )

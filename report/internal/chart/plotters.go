@@ -11,7 +11,7 @@ import (
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // backdrop draws everything of a chart that is behind its series.

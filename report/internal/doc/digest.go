@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/report/tty"
+	"rmqbench/internal/tty"
 )
 
 // DigestLines is the most lines that a Digest takes on a terminal.

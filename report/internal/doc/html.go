@@ -14,11 +14,11 @@ import (
 	"strings"
 	"unicode"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/tty"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/locale"
-	"rmqbench/report/tty"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 var (

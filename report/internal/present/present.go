@@ -14,12 +14,12 @@ import (
 	"strings"
 	"unicode"
 
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/stats"
 	"rmqbench/report/internal/chart"
 	"rmqbench/report/internal/doc"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // RunTitle returns a title such as "flashsale against go-single".

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"slices"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/report/internal/chart"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 )
 
 // Percentiles are those that a column keeps instead of its histogram, which is too large.

@@ -20,9 +20,9 @@ import (
 	"rmqbench/refbroker/remoting"
 	"rmqbench/test/internal/harness"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/clientgrpc"
-	"rmqbench/workloads/driver/grpc"
 	"rmqbench/workloads/driver/wire"
+	"rmqbench/workloads/internal/drivers/clientgrpc"
+	"rmqbench/workloads/internal/drivers/grpc"
 )
 
 const timeout = 2 * time.Minute

@@ -13,10 +13,10 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/cli"
 	"rmqbench/report/locale"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver/wire"
 	"rmqbench/workloads/runner"
 )

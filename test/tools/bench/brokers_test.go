@@ -9,9 +9,9 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/cli"
 	"rmqbench/results"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/runner"
 )
 

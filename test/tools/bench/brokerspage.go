@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
+	"rmqbench/internal/stats"
 	"rmqbench/report/compare"
 	"rmqbench/report/features"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
 	"rmqbench/results"
 )
 

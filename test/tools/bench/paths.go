@@ -14,7 +14,7 @@ import (
 	"rmqbench/profiles/faults"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/grpc"
+	"rmqbench/workloads/internal/drivers/grpc"
 )
 
 // These stages measure the paths besides plain sends and pulls. The brokers keep their defaults, except for what a

@@ -8,10 +8,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"rmqbench/internal/closedloop"
 	"rmqbench/results"
 	"rmqbench/workloads"
-	"rmqbench/workloads/calibrate/closedloop"
-	engine "rmqbench/workloads/load"
+	engine "rmqbench/workloads/internal/load"
 )
 
 // probeWorkload is the format of the workload that probeSends runs until its work is done.

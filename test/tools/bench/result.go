@@ -11,9 +11,9 @@ import (
 	"golang.org/x/text/language"
 	"golang.org/x/text/message"
 
+	"rmqbench/internal/stats"
 	"rmqbench/report/compare"
 	"rmqbench/report/locale"
-	"rmqbench/report/stats"
 	"rmqbench/results"
 )
 

@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"strings"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
 

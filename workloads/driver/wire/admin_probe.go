@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
 

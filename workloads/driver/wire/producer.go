@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
 

@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/rocketmq"
+	"rmqbench/workloads/internal/drivers/rocketmq"
 )
 
 // expression returns the member's subscription expression and its type.

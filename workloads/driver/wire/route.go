@@ -12,10 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
 

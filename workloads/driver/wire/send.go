@@ -6,12 +6,12 @@ import (
 	"strings"
 	"sync"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/rocketmq"
+	"rmqbench/workloads/internal/drivers/rocketmq"
 )
 
 // sendCall is one outstanding send. It is cached in its message, so that sending does not allocate. It is kept

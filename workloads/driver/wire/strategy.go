@@ -7,7 +7,7 @@ import (
 
 	"rmqbench/refbroker/protocol"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/rocketmq"
+	"rmqbench/workloads/internal/drivers/rocketmq"
 )
 
 const (

@@ -1,9 +1,9 @@
 package wire
 
 import (
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/protocol"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
 )
 

@@ -21,12 +21,12 @@ import (
 	"slices"
 	"time"
 
+	"rmqbench/internal/i18n"
 	"rmqbench/refbroker/admin"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/results/i18n"
 	"rmqbench/workloads/driver"
-	"rmqbench/workloads/driver/rocketmq"
+	"rmqbench/workloads/internal/drivers/rocketmq"
 )
 
 // Options configure a Driver or an Admin. NameServers is required.

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 // IdleTimeout is how long the other end may be silent before it is considered gone.

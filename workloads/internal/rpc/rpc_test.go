@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"rmqbench/results/i18n"
+	"rmqbench/internal/i18n"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmqbench/refbroker/filter"
+	"rmqbench/internal/filter"
 	"rmqbench/refbroker/internal/auth"
 	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/conf"

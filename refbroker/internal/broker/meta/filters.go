@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"rmqbench/refbroker/filter"
+	"rmqbench/internal/filter"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/budget"
 	"rmqbench/refbroker/internal/jsonfile"

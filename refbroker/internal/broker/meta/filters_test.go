@@ -13,7 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rmqbench/refbroker/filter"
+	"rmqbench/internal/filter"
 	"rmqbench/refbroker/internal/broker/brokertest"
 	"rmqbench/refbroker/internal/broker/config"
 	"rmqbench/refbroker/internal/budget"

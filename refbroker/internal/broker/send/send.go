@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"rmqbench/internal/statictopic"
 	"rmqbench/refbroker/internal/broker/meta"
 	"rmqbench/refbroker/internal/broker/peers"
 	"rmqbench/refbroker/internal/broker/put"
@@ -13,7 +14,6 @@ import (
 	"rmqbench/refbroker/internal/store"
 	"rmqbench/refbroker/protocol"
 	"rmqbench/refbroker/remoting"
-	"rmqbench/refbroker/statictopic"
 )
 
 // admitQueue returns an error if the message would add a queue, or a light message queue, for

@@ -1,0 +1,279 @@
+package strictyaml
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/agnivade/levenshtein"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/secret"
+)
+
+// Error is one error in a file or in a --set.
+type Error struct {
+	File       string `json:"file"`
+	Set        string `json:"set,omitempty"` // the --set with the error, as in Excerpt; Line is then 0
+	Line       int    `json:"line"`          // from 1; 0: the file as a whole
+	Column     int    `json:"column"`        // from 1, in characters
+	Width      int    `json:"width"`         // characters under the caret
+	Path       string `json:"path"`          // "phases.rush.duration"
+	Message    string `json:"message"`
+	Suggestion string `json:"suggestion,omitempty"` // a sentence: what to write instead
+	Excerpt    string `json:"excerpt,omitempty"`    // the line with the error, made safe for a terminal
+
+	message, suggestion i18n.Message
+	caret               string // the line below the excerpt
+	at                  Span
+}
+
+// Error returns the position and message, an excerpt and a suggestion, on several
+// lines, without a final line break.
+func (e *Error) Error() string { return e.Translatable().Text }
+
+// Headline returns the first line of Error.
+func (e *Error) Headline() i18n.Message {
+	switch {
+	case e.Set != "":
+		return i18n.Sprintf("%s: %s", SetPrefix+Printable(e.Set), e.message)
+	case e.Line == 0:
+		return i18n.Sprintf("%s: %s", e.File, e.message)
+	}
+	return i18n.Sprintf("%s:%d:%d: %s", e.File, e.Line, e.Column, e.message)
+}
+
+// Translatable returns the text of Error.
+func (e *Error) Translatable() i18n.Message {
+	var b i18n.Builder
+	b.Printf("%s", e.Headline())
+	if e.Excerpt != "" {
+		number := "    "
+		if e.Line > 0 {
+			number = fmt.Sprintf("%4d", e.Line)
+		}
+		b.Printf("\n%s | %s\n     | %s", number, e.Excerpt, e.caret)
+	}
+	if e.Suggestion != "" {
+		b.Printf("\n       %s", e.suggestion)
+	}
+	return b.Message()
+}
+
+// SetIndex returns the index in Reader.Sets of the --set with the error, or -1.
+func (e *Error) SetIndex() int { return e.at.Set - 1 }
+
+// Parts returns Message and Suggestion.
+func (e *Error) Parts() (message, suggestion i18n.Message) { return e.message, e.suggestion }
+
+// Errors has all errors of a document: first those in its files, in the order in which they were
+// parsed, then those in --set flags.
+type Errors struct {
+	File string   `json:"file"`
+	List []*Error `json:"errors"`
+	More int      `json:"more,omitempty"` // errors beyond the first maxErrors
+}
+
+// maxErrors bounds the number of errors that are shown.
+const maxErrors = 100
+
+// Error returns all errors, one after the other, and their number.
+func (e *Errors) Error() string { return e.Translatable().Text }
+
+// Translatable returns the text of Error.
+func (e *Errors) Translatable() i18n.Message {
+	var b i18n.Builder
+	for _, one := range e.List {
+		b.Printf("%s\n\n", one)
+	}
+	if e.More > 0 {
+		b.Printf("(%d more are not shown)\n", e.More)
+	}
+	if n := len(e.List) + e.More; n != 1 {
+		b.Printf("%d errors in %s; nothing was started.", n, Printable(e.File))
+	} else {
+		b.Printf("1 error in %s; nothing was started.", Printable(e.File))
+	}
+	return b.Message()
+}
+
+// Unwrap returns the individual errors, for errors.As.
+func (e *Errors) Unwrap() []error {
+	all := make([]error, len(e.List))
+	for i, one := range e.List {
+		all[i] = one
+	}
+	return all
+}
+
+// Errors returns the reported errors in the order of the text and without duplicates, or nil if there
+// are none.
+func (r *Reader) Errors() *Errors {
+	if len(r.errs) == 0 {
+		return nil
+	}
+	compare := func(a, b *Error) int {
+		return cmp.Or(a.at.Set-b.at.Set, a.at.File-b.at.File, a.Line-b.Line, a.Column-b.Column)
+	}
+	list := slices.SortedStableFunc(slices.Values(r.errs), compare)
+	list = slices.CompactFunc(list, func(a, b *Error) bool { return compare(a, b) == 0 && a.Message == b.Message })
+	all := &Errors{File: r.file(0).name, List: list[:min(len(list), maxErrors)], More: max(0, len(list)-maxErrors)}
+	for _, e := range all.List {
+		if e.at.Set > 0 {
+			e.Set = strings.TrimPrefix(r.addExcerpt(e, SetPrefix+r.Sets[e.at.Set-1]), SetPrefix)
+		} else if lines := r.file(e.at.File).lines; e.Line > 0 && e.Line <= len(lines) {
+			r.addExcerpt(e, lines[e.Line-1])
+		}
+	}
+	return all
+}
+
+// addExcerpt gives e the excerpt of its line, and returns as much of the line as may be shown.
+func (r *Reader) addExcerpt(e *Error, line string) string {
+	column, width := e.Column, e.Width
+	notAtValue := func(other *Error) bool {
+		return other.at.sameLine(e.at) && !slices.ContainsFunc(r.values, other.at.startsIn)
+	}
+	if !r.ShowValues || slices.ContainsFunc(r.errs, notAtValue) || secret.ConcealText(line) != line {
+		columns := func(n int) int { return len([]rune(r.elideValues(line, e.at, n))) }
+		column, width = columns(column), columns(column+width-1)-columns(column)+1
+		line = r.elideValues(line, e.at, len(line))
+	}
+	e.Excerpt, e.caret = excerpt(line, column, width)
+	return line
+}
+
+func (s Span) sameLine(o Span) bool { return s.Set == o.Set && s.File == o.File && s.Line == o.Line }
+
+func (s Span) startsIn(o Span) bool {
+	return s.sameLine(o) && o.Column <= s.Column && s.Column < o.Column+o.Width
+}
+
+var (
+	// leadingKey matches the key at the start of a line, which is also found if the line cannot be parsed.
+	leadingKey = regexp.MustCompile(`^(` + SetPrefix + `[\pL\pN_.-]*|[\s-]*[\pL\pN_.-]+[:=])`)
+	// betweenKeys matches the text between two keys, without the punctuation around it.
+	betweenKeys = regexp.MustCompile(`(?s)[^\s{}\[\],:=-](.*[^\s{}\[\],])?`)
+)
+
+// elideValues returns the first n characters of the line of a span, with "…" in place of all but keys and punctuation.
+func (r *Reader) elideValues(line string, at Span, n int) (shown string) {
+	runes, done := []rune(line), 0
+	runes = runes[:min(max(n, 0), len(runes))]
+	keep := func(from, to int) {
+		from, to = min(max(from, done), len(runes)), min(max(to, done), len(runes))
+		shown, done = shown+betweenKeys.ReplaceAllString(string(runes[done:from]), "…")+string(runes[from:to]), to
+	}
+	keep(0, len([]rune(leadingKey.FindString(line))))
+	for _, key := range r.keys {
+		if key.sameLine(at) {
+			keep(key.Column-1, key.Column-1+key.Width)
+		}
+	}
+	keep(len(runes), len(runes))
+	return shown
+}
+
+// excerptWidth is the longest part of a line that is shown. A longer line is cropped around the caret.
+const excerptWidth = 100
+
+// excerpt returns a line, made safe for a terminal, and the line of carets to print below it.
+func excerpt(line string, column, width int) (text, carets string) {
+	runes := []rune(strings.TrimRight(line, "\r\n"))
+	from := min(max(column-1, 0), len(runes))
+	head, tail := "", ""
+	if start := from - excerptWidth/2; len(runes) > excerptWidth && start > 0 {
+		runes, from, head, carets = runes[start:], from-start, "…", " "
+	}
+	if len(runes) > excerptWidth {
+		runes, tail = runes[:excerptWidth], "…"
+	}
+	for _, r := range runes[:from] {
+		carets += [...]string{"", " ", "\u3000"}[i18n.RuneWidth(r)]
+	}
+	for _, r := range runes[from:min(from+max(width, 1), len(runes))] {
+		carets += strings.Repeat("^", i18n.RuneWidth(r))
+	}
+	if from == len(runes) {
+		carets += "^"
+	}
+	return head + Printable(string(runes)) + tail, carets
+}
+
+// Printable replaces each character that a terminal could interpret by one that takes one column.
+func Printable(s string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case r == '\t':
+			return ' '
+		case unicode.IsPrint(r) || r == '\u3000':
+			return r
+		}
+		return '·'
+	}, s)
+}
+
+// Quote returns user input for an error message: in backquotes, printable, and truncated if it is long.
+func Quote(s string) string {
+	const maxRunes = 60
+	s = secret.ConcealText(s)
+	if r := []rune(s); len(r) > maxRunes {
+		s = string(r[:maxRunes]) + "…"
+	}
+	return "`" + Printable(s) + "`"
+}
+
+// Synonyms has, for words of a language, the words that users write in their place.
+type Synonyms map[string][]string
+
+// Nearest is Synonyms.Nearest without synonyms.
+func Nearest(got string, candidates []string) string { return Synonyms(nil).Nearest(got, candidates) }
+
+// Nearest returns the candidate that the user most likely meant by got, or "" if none is similar.
+// It tries synonyms, then typing errors in up to a third of the letters, then abbreviations.
+func (s Synonyms) Nearest(got string, candidates []string) string {
+	got = normalize(got)
+	best, bestDistance := "", len(got)/3+2
+	for _, candidate := range candidates {
+		word := normalize(candidate)
+		if word == got || slices.ContainsFunc(s[candidate], func(synonym string) bool { return normalize(synonym) == got }) {
+			return candidate
+		}
+		d := Distance(got, word)
+		for _, synonym := range s[candidate] {
+			if len(synonym) > 4 && Distance(got, normalize(synonym)) == 1 {
+				d = min(d, 1)
+			}
+		}
+		if d < bestDistance && d <= max(1, len(word)/3) {
+			best, bestDistance = candidate, d
+		}
+	}
+	if best != "" || len(got) < 3 {
+		return best
+	}
+	if i := slices.IndexFunc(candidates, func(c string) bool { return strings.HasPrefix(normalize(c), got) }); i >= 0 {
+		return candidates[i]
+	}
+	return ""
+}
+
+// normalize removes case and separators, and bounds the length.
+func normalize(s string) string { return separators.Replace(strings.ToLower(s[:min(len(s), 64)])) }
+
+var separators = strings.NewReplacer("-", "", "_", "", " ", "")
+
+// Distance is the Levenshtein distance, except that words which differ only by two swapped
+// neighbouring letters have the distance 1.
+func Distance(a, b string) int {
+	d := levenshtein.ComputeDistance(a, b)
+	for i := 1; d == 2 && i < len(a); i++ {
+		if a[:i-1]+a[i:i+1]+a[i-1:i]+a[i+1:] == b {
+			return 1
+		}
+	}
+	return d
+}

@@ -1,0 +1,129 @@
+package amqp
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"hash/crc32"
+	"math"
+	"time"
+
+	client "github.com/Azure/go-amqp"
+
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/drivers/peer"
+)
+
+const (
+	pushCredit   = 1000        // the prefetch of ActiveMQ's own clients
+	defaultBatch = 32          // the credit in the mode Pull
+	orderlyPause = time.Second // before an orderly member retries, as in RocketMQ's clients
+)
+
+type consumer struct {
+	d      *Driver
+	cfg    driver.ConsumerConfig
+	source source
+}
+
+// receiver is the connection of a member.
+type receiver struct {
+	conn *conn
+	link *client.Receiver
+}
+
+func attachReceiver(ctx context.Context, o *driver.Options, address string, s *source) (r *receiver, err error) {
+	r = new(receiver)
+	r.conn, err = dial(ctx, o, address, s.subscription, func(c *conn) (err error) {
+		r.link, err = c.NewReceiver(ctx, s.address, &s.options)
+		return err
+	})
+	return r, err
+}
+
+// close closes the connection. With unsubscribe it first closes the link, which deletes a durable subscription.
+func (r *receiver) close(unsubscribe bool) (err error) {
+	if unsubscribe {
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+		defer cancel()
+		err = r.link.Close(ctx)
+	}
+	return cmp.Or(err, r.conn.close())
+}
+
+// NewConsumer connects, and attaches a link to the group's queue. The member is then ready.
+func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
+	c := &consumer{d: d, cfg: cfg, source: sourceOf(&d.options, &cfg)}
+	c.source.options.Credit = int32(cmp.Or(cfg.PullBatch, max(pushCredit, cfg.Threads)))
+	if cfg.Mode == driver.Pull || cfg.Mode == driver.Pop { // Pop is for priorities, which cannot overtake what is prefetched
+		c.source.options.Credit = int32(cmp.Or(cfg.PullBatch, max(defaultBatch, cfg.Threads)))
+	}
+	link := &peer.Link[*receiver]{
+		Addresses: d.options.Addresses, Serve: c.serve, Report: func(err error) { d.Report(driver.OpConnect, err) },
+		Dial: func(ctx context.Context, address string) (*receiver, error) {
+			return attachReceiver(ctx, &d.options, address, &c.source)
+		},
+	}
+	if err := link.Open(ctx); err != nil {
+		return nil, err
+	}
+	return link, nil
+}
+
+func (c *consumer) serve(member context.Context, r *receiver) error {
+	ctx, stop := context.WithCancel(member)
+	handlers := peer.StartHandlers(ctx, &c.cfg, int(c.source.options.Credit), func(m *client.Message) {
+		if err := c.handle(ctx, r.link, m); !errors.Is(err, context.Canceled) {
+			c.d.Report(driver.OpAck, err)
+		}
+	})
+	m, err := r.link.Receive(ctx, nil)
+	for ; err == nil; m, err = r.link.Receive(ctx, nil) {
+		handlers.Add(int32(crc32.ChecksumIEEE([]byte(property(m, peer.KeyProperty)))&math.MaxInt32), m)
+	}
+	stop()
+	handlers.Stop()
+	if member.Err() != nil {
+		return r.close(c.cfg.Broadcast)
+	}
+	r.conn.abort()
+	return err
+}
+
+// handle calls the handler and settles the message. The message stays unsettled if it is declined, or if ctx ends
+// between two attempts.
+func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.Message) error {
+	r := driver.Received{
+		Topic: c.cfg.Topic, Tag: property(m, peer.TagProperty), Key: property(m, peer.KeyProperty), Broker: peer.Broker,
+		Offset: -1, Body: m.GetData(), Identity: property(m, driver.IdentityProperty),
+		Properties: driver.PropertyMap[any](m.ApplicationProperties),
+	}
+	if m.Properties != nil && m.Properties.GroupID != nil {
+		r.MessageGroup = *m.Properties.GroupID
+	}
+	if m.Header != nil {
+		r.Attempt, r.Priority = int(m.Header.DeliveryCount), m.Header.Priority
+	}
+	settle := context.Background() // a message that has been handled is settled, even if the member is leaving
+	for ; ; r.Attempt++ {
+		switch err := c.cfg.Handle(&r); {
+		case err == nil:
+			return link.AcceptMessage(settle, m)
+		case errors.Is(err, driver.ErrDeclined):
+			return nil
+		case r.Attempt >= cmp.Or(c.cfg.MaxReconsume, workloads.DefaultMaxReconsume):
+			return link.RejectMessage(settle, m, nil)
+		case c.cfg.Mode != driver.Orderly:
+			return link.ModifyMessage(settle, m, &client.ModifyMessageOptions{DeliveryFailed: true})
+		}
+		if !driver.Sleep(ctx, orderlyPause) {
+			return ctx.Err()
+		}
+	}
+}
+
+func property(m *client.Message, name string) string {
+	value, _ := m.ApplicationProperties[name].(string)
+	return value
+}

@@ -1,0 +1,348 @@
+package grpc
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/drivers/grpcapi"
+	"rmqbench/workloads/internal/drivers/rocketmq"
+)
+
+const (
+	maxReceiveBatch = 32 // what brokers allow
+	maxAckBatch     = 128
+	// readyAfter is how long a receive must have waited, without being rejected, for its member to be ready.
+	readyAfter = 300 * time.Millisecond
+	// closeGrace is how long a closing member waits for its receives. If it cancels one, the broker may still
+	// hand messages to it, which then stay invisible for a while.
+	closeGrace = 500 * time.Millisecond
+)
+
+// consumer has one poller for each topic and broker, and workers that process what those receive.
+type consumer struct {
+	client
+
+	cfg       driver.ConsumerConfig
+	work      chan job
+	ready     chan struct{}
+	setReady  func()
+	drainOnce func()
+	open      context.Context // ends when Close begins
+	stop      context.CancelFunc
+	polling   context.Context // ends closeGrace later
+	stopPolls context.CancelFunc
+
+	mu                       sync.Mutex // held to add a poller, and to call stop
+	pollers                  map[pollerKey]*poller
+	receiving, workers, acks sync.WaitGroup
+}
+
+type pollerKey struct {
+	topic  int
+	broker string
+}
+
+// poller either has one receive outstanding or is passing its messages to the workers.
+type poller struct {
+	c     *consumer
+	topic string
+	queue atomic.Pointer[queue] // any queue of its broker; nil while there is none
+	acks  chan *v2.AckMessageEntry
+}
+
+// job has messages that one worker processes in order: one message or, in an ordered group, those of one queue.
+type job struct {
+	p        *poller
+	from     *queue
+	messages []*v2.Message
+	received time.Time
+}
+
+// NewConsumer implements driver.Driver. Whether messages are consumed in order, and how they are retried, is a
+// setting of the group, as with the official clients.
+func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
+	c := &consumer{cfg: cfg, work: make(chan job), ready: make(chan struct{}), pollers: map[pollerKey]*poller{}}
+	c.client = client{Client: d.Consumer(&cfg), d: d, onRoutes: c.setRoutes, onCommand: func(*grpcapi.Session, *v2.TelemetryCommand) {}}
+	c.setReady, c.drainOnce = sync.OnceFunc(func() { close(c.ready) }), sync.OnceFunc(c.drain)
+	c.open, c.stop = context.WithCancel(context.Background())
+	c.polling, c.stopPolls = context.WithCancel(context.Background())
+	for range max(1, cfg.Threads) {
+		c.workers.Go(c.processJobs)
+	}
+	if err := c.start(ctx, cfg.Stagger); err != nil {
+		c.drain()
+		return nil, err
+	}
+	return c, nil
+}
+
+// Ready implements driver.Consumer.
+func (c *consumer) Ready() <-chan struct{} { return c.ready }
+
+// Close implements driver.Consumer. It processes and acknowledges what has been received.
+func (c *consumer) Close(ctx context.Context) error {
+	drained := make(chan struct{})
+	go func() {
+		c.drainOnce()
+		close(drained)
+	}()
+	select {
+	case <-drained:
+	case <-ctx.Done():
+	}
+	return errors.Join(ctx.Err(), c.close(ctx))
+}
+
+func (c *consumer) drain() {
+	c.mu.Lock()
+	c.stop()
+	c.mu.Unlock()
+	time.AfterFunc(closeGrace, c.stopPolls)
+	c.receiving.Wait()
+	close(c.work)
+	c.workers.Wait()
+	for _, p := range c.pollers {
+		close(p.acks)
+	}
+	c.acks.Wait()
+}
+
+func (c *consumer) setRoutes(routes [][]queue) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	current, names := map[*poller]*queue{}, c.cfg.Topics()
+	for topic, queues := range routes {
+		for i, q := range queues {
+			key := pollerKey{topic, q.Broker.Name}
+			p := c.pollers[key]
+			if p == nil && c.open.Err() == nil {
+				p = &poller{c: c, topic: names[topic], acks: make(chan *v2.AckMessageEntry, maxAckBatch)}
+				p.queue.Store(&queues[i])
+				c.pollers[key] = p
+				c.receiving.Go(p.receive)
+				c.acks.Go(p.acknowledge)
+			}
+			current[p] = cmp.Or(current[p], &queues[i]) // a master comes before its slaves
+		}
+	}
+	for _, p := range c.pollers {
+		p.queue.Store(current[p])
+	}
+}
+
+func (p *poller) receive() {
+	c, attemptID := p.c, rand.Text()
+	for accepted := false; c.open.Err() == nil; {
+		q := p.queue.Load()
+		if q == nil {
+			driver.Sleep(c.open, retryDelay)
+			continue
+		}
+		var waiting *time.Timer
+		if !accepted {
+			waiting = time.AfterFunc(readyAfter, c.setReady)
+		}
+		messages, err := q.session.Receive(c.polling, q.MessageQueue, min(cmp.Or(c.cfg.PullBatch, maxReceiveBatch), maxReceiveBatch), attemptID)
+		if waiting != nil {
+			waiting.Stop()
+		}
+		if err != nil {
+			if c.open.Err() == nil {
+				c.failed(driver.OpPop, err)
+			}
+			driver.Sleep(c.open, retryDelay)
+			continue
+		}
+		accepted, attemptID = true, rand.Text()
+		c.setReady()
+		p.dispatch(q, messages)
+	}
+}
+
+// dispatch passes messages to the workers. The broker hands out no more of an ordered queue until these are acknowledged.
+func (p *poller) dispatch(q *queue, messages []*v2.Message) {
+	now, ordered := time.Now(), q.session.Settings.GetSubscription().GetFifo()
+	queueOf := func(m *v2.Message) int32 { return m.GetSystemProperties().GetQueueId() }
+	if ordered {
+		slices.SortStableFunc(messages, func(a, b *v2.Message) int { return cmp.Compare(queueOf(a), queueOf(b)) })
+	}
+	for len(messages) > 0 {
+		n := 1
+		for ordered && n < len(messages) && queueOf(messages[n]) == queueOf(messages[0]) {
+			n++
+		}
+		p.c.work <- job{p, q, messages[:n], now}
+		messages = messages[n:]
+	}
+}
+
+func (c *consumer) processJobs() {
+	var r driver.Received
+	for j := range c.work {
+		for i, m := range j.messages {
+			if c.ctx.Err() != nil || c.cfg.Invisible > 0 && time.Since(j.received) > c.cfg.Invisible {
+				break // the broker delivers them again
+			}
+			if j.fill(&r, m); !j.process(&r, m) {
+				for _, m := range j.messages[i:] {
+					j.redeliver(m, 0)
+				}
+				break
+			}
+		}
+	}
+}
+
+func (j *job) fill(r *driver.Received, m *v2.Message) {
+	system := m.GetSystemProperties()
+	broker, _, retry := grpcapi.ParseHandle(system.GetReceiptHandle())
+	*r = driver.Received{
+		Topic: grpcapi.ReceivedTopic(j.p.topic, m.GetTopic().GetName()),
+		Tag:   system.GetTag(), Key: strings.Join(system.GetKeys(), " "),
+		MessageGroup: system.GetMessageGroup(), Properties: driver.PropertyMap[string](m.UserProperties),
+		Broker: cmp.Or(broker, j.from.Broker.Name), Queue: system.GetQueueId(), Offset: -1,
+		Stored: system.GetStoreTimestamp().AsTime(), Body: m.Body, Attempt: max(0, int(system.GetDeliveryAttempt())-1), Retry: retry,
+		Identity: m.UserProperties[driver.IdentityProperty], Priority: uint8(min(system.GetPriority(), math.MaxUint8)), Buffer: r.Buffer,
+	}
+	if system.GetBodyEncoding() == v2.Encoding_GZIP {
+		r.Buffer = rocketmq.Decompress(r.Buffer[:0], m.Body)
+		r.Body = r.Buffer
+	}
+	if system != nil && system.QueueOffset != nil {
+		r.Offset = *system.QueueOffset
+	}
+}
+
+// process handles a message, and tells the proxy the result. In an ordered group it retries the message itself, and
+// returns false if the member is closed meanwhile.
+func (j *job) process(r *driver.Received, m *v2.Message) bool {
+	c, s, system := j.p.c, j.from.session, m.GetSystemProperties()
+	for ; ; r.Attempt++ {
+		switch err, policy := c.cfg.Handle(r), s.Settings.GetBackoffPolicy(); {
+		case err == nil:
+			j.p.acks <- &v2.AckMessageEntry{MessageId: system.GetMessageId(), ReceiptHandle: system.GetReceiptHandle()}
+			return true
+		case r.Attempt+1 >= int(cmp.Or(policy.GetMaxAttempts(), math.MaxInt32)):
+			j.forwardToDeadLetters(m, int32(r.Attempt+1), policy.GetMaxAttempts())
+			return true
+		case !s.Settings.GetSubscription().GetFifo():
+			j.redeliver(m, backoff(policy, r.Attempt))
+			return true
+		case !driver.Sleep(c.open, backoff(policy, r.Attempt)):
+			return false
+		}
+	}
+}
+
+// forwardToDeadLetters moves a message to the dead letter queue, after its last attempt.
+func (j *job) forwardToDeadLetters(m *v2.Message, attempt, maxAttempts int32) {
+	c, system := j.p.c, m.GetSystemProperties()
+	j.sendBack(func(q *queue) error {
+		ctx, cancel := c.Context(c.ctx)
+		defer cancel()
+
+		return grpcapi.Err(q.session.ForwardMessageToDeadLetterQueue(ctx, &v2.ForwardMessageToDeadLetterQueueRequest{
+			Group: c.Group, Topic: q.Topic, ReceiptHandle: system.GetReceiptHandle(), MessageId: system.GetMessageId(),
+			DeliveryAttempt: attempt, MaxDeliveryAttempts: maxAttempts,
+		}))
+	})
+}
+
+// redeliver makes the broker deliver a message again after a delay.
+func (j *job) redeliver(m *v2.Message, delay time.Duration) {
+	c := j.p.c
+	j.sendBack(func(q *queue) error { return q.session.Redeliver(c.ctx, q.Topic, m, delay) })
+}
+
+// sendBack makes a request that returns a message to the broker. Like the official clients, it repeats the request in
+// the background until that succeeds or the receipt handle has expired. The message would otherwise stay invisible.
+func (j *job) sendBack(request func(*queue) error) {
+	p, from := j.p, j.from
+	isSettled := func() bool {
+		err := request(cmp.Or(p.queue.Load(), from))
+		p.c.failed(driver.OpSendBack, err)
+		return err == nil || grpcapi.CodeOf(err) == v2.Code_INVALID_RECEIPT_HANDLE
+	}
+	if isSettled() {
+		return
+	}
+
+	until := time.Now().Add(cmp.Or(p.c.cfg.Invisible, driver.DefaultInvisible))
+	p.c.acks.Go(func() {
+		for time.Now().Before(until) && driver.Sleep(p.c.ctx, retryDelay) {
+			if isSettled() {
+				return
+			}
+		}
+	})
+}
+
+// backoff returns the delay before the retry of a message that has failed this many times before.
+func backoff(policy *v2.RetryPolicy, failures int) time.Duration {
+	if next := policy.GetCustomizedBackoff().GetNext(); len(next) > 0 {
+		return next[min(failures, len(next)-1)].AsDuration()
+	}
+	e := policy.GetExponentialBackoff()
+	d := float64(e.GetInitial().AsDuration()) * math.Pow(float64(e.GetMultiplier()), float64(failures))
+	return cmp.Or(time.Duration(min(d, float64(e.GetMax().AsDuration()))), time.Second)
+}
+
+// acknowledge sends the acknowledgements that have gathered during the previous request. In an ordered group they do
+// not wait for that request, because the broker holds back a queue's next messages until it has them.
+func (p *poller) acknowledge() {
+	for first := range p.acks {
+		entries := []*v2.AckMessageEntry{first}
+		for range len(p.acks) {
+			entries = append(entries, <-p.acks)
+		}
+		if p.c.cfg.Mode == driver.Orderly {
+			p.c.acks.Go(func() { p.sendAcksWithRetry(entries) })
+		} else {
+			p.sendAcksWithRetry(entries)
+		}
+	}
+}
+
+// sendAcksWithRetry repeats the entries that fail, like the official clients, because their messages would be delivered again.
+func (p *poller) sendAcksWithRetry(entries []*v2.AckMessageEntry) {
+	for until := time.Now().Add(driver.DefaultInvisible); ; {
+		if entries = p.sendAcks(entries); len(entries) == 0 || time.Now().After(until) || !driver.Sleep(p.c.ctx, retryDelay) {
+			return
+		}
+	}
+}
+
+// sendAcks returns the entries that are worth another attempt.
+func (p *poller) sendAcks(entries []*v2.AckMessageEntry) (again []*v2.AckMessageEntry) {
+	q := p.queue.Load()
+	if q == nil {
+		return entries
+	}
+	ctx, cancel := p.c.Context(p.c.ctx)
+	defer cancel()
+	r, err := q.session.AckMessage(ctx, &v2.AckMessageRequest{Group: p.c.Group, Topic: q.Topic, Entries: entries})
+	for _, entry := range entries {
+		failure := grpcapi.Err(r, err)
+		if grpcapi.CodeOf(failure) == v2.Code_MULTIPLE_RESULTS { // they come in any order
+			if i := slices.IndexFunc(r.Entries, func(e *v2.AckMessageResultEntry) bool { return e.MessageId == entry.MessageId }); i >= 0 {
+				failure = grpcapi.Err(r.Entries[i], nil)
+			}
+		}
+		p.c.failed(driver.OpAck, failure)
+		if code := grpcapi.CodeOf(failure); failure != nil && (code == 0 || code >= v2.Code_TOO_MANY_REQUESTS) {
+			again = append(again, entry)
+		}
+	}
+	return again
+}

@@ -1,0 +1,103 @@
+package grpc
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"slices"
+	"time"
+
+	v2 "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/drivers/rocketmq"
+)
+
+// This file encodes SendMessageRequest without allocating. The field numbers are those of apache/rocketmq/v2.
+
+// encode sets the call's request to the gRPC message that sends its message.
+func (c *call) encode() {
+	m, b := c.m, append(c.request[:0], make([]byte, messagePrefix)...)
+	if len(m.Batch) == 0 {
+		body, encoding := m.Body, v2.Encoding_IDENTITY
+		if compressed, ok := rocketmq.Compress(c.compressed[:0], body, c.p.cfg.Compression, c.p.cfg.CompressFrom); ok {
+			c.compressed, body, encoding = compressed, compressed, v2.Encoding_GZIP // clients recognize zlib by its header
+		}
+		b = c.p.appendMessage(b, m, &driver.Item{Tag: m.Tag, Key: m.Key, Body: body, Properties: m.Properties}, encoding)
+	}
+	for i := range m.Batch {
+		b = c.p.appendMessage(b, m, &m.Batch[i], v2.Encoding_IDENTITY)
+	}
+	c.request = b
+}
+
+// appendMessage appends one of SendMessageRequest.messages.
+func (p *producer) appendMessage(b []byte, m *driver.Message, item *driver.Item, encoding v2.Encoding) []byte {
+	message, topic := len(b), p.Topics[m.TopicIndex]
+	b = nest(appendString(appendString(b, 1, topic.ResourceNamespace), 2, topic.Name), message, 1, 0)
+	for _, property := range item.Properties {
+		b = appendProperty(b, property.Name, property.Value)
+	}
+	if m.Transaction != driver.TxNone && m.Check != driver.TxNone {
+		b = appendProperty(b, driver.CheckProperty, m.Check.Name())
+	}
+	b = nest(appendNumber(p.appendSystemProperties(b, m, item), 5, int64(encoding)), len(b), 3, 0)
+	b = protowire.AppendVarint(protowire.AppendTag(b, 4, protowire.BytesType), uint64(len(item.Body)))
+	return append(nest(b, message, 1, len(item.Body)), item.Body...)
+}
+
+func (p *producer) appendSystemProperties(b []byte, m *driver.Message, item *driver.Item) []byte {
+	b = appendString(appendString(b, 1, item.Tag), 2, item.Key)
+	var count [8]byte
+	binary.BigEndian.PutUint64(count[:], uint64(p.messages.Add(1)))
+	b = nest(hex.AppendEncode(append(b, p.idPrefix...), count[:]), len(b), 3, 0)
+	b = appendTime(b, 7, m.Called)
+	kind := v2.MessageType_NORMAL
+	switch {
+	case m.Transaction != driver.TxNone:
+		kind = v2.MessageType_TRANSACTION
+	case m.IsDelayed():
+		kind, b = v2.MessageType_DELAY, appendTime(b, 11, m.DeliveryTime(p.cfg.DelayLevels))
+	case m.HasPriority:
+		kind, b = v2.MessageType_PRIORITY, appendNumber(b, 22, int64(m.Priority))
+	case m.Queue >= 0: // the proxy chooses the queue by the message group
+		kind, b = v2.MessageType_FIFO, appendString(b, 17, item.Key)
+	}
+	return appendNumber(b, 6, int64(kind))
+}
+
+// nest makes b[from:] the content of a field, together with the next more bytes that the caller appends.
+func nest(b []byte, from int, field protowire.Number, more int) []byte {
+	var room [12]byte
+	head := protowire.AppendVarint(protowire.AppendTag(room[:0], field, protowire.BytesType), uint64(len(b)-from+more))
+	return slices.Insert(b, from, head...)
+}
+
+func appendString(b []byte, field protowire.Number, s string) []byte {
+	if s == "" {
+		return b
+	}
+	return protowire.AppendString(protowire.AppendTag(b, field, protowire.BytesType), s)
+}
+
+func appendNumber(b []byte, field protowire.Number, n int64) []byte {
+	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), uint64(n))
+}
+
+func appendTime(b []byte, field protowire.Number, t time.Time) []byte {
+	return nest(appendNumber(appendNumber(b, 1, t.Unix()), 2, int64(t.Nanosecond())), len(b), field, 0)
+}
+
+func appendProperty(b []byte, name, value string) []byte {
+	return nest(appendString(appendString(b, 1, name), 2, value), len(b), 2, 0)
+}
+
+// isOK reports whether a response begins with the status OK, as those of all known proxies do if they have it.
+func isOK(response []byte) bool {
+	const statusTag, codeTag = 1<<3 | byte(protowire.BytesType), 1<<3 | byte(protowire.VarintType)
+	if len(response) < 3 || response[0] != statusTag || response[1] == 0 || response[1] >= 0x80 || response[2] != codeTag {
+		return false
+	}
+	code, _ := protowire.ConsumeVarint(response[3:])
+	return code == uint64(v2.Code_OK)
+}

@@ -1,0 +1,153 @@
+package judge
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/results"
+	"rmqbench/workloads"
+)
+
+const (
+	// MinRateSpan is how long a rate must have been measured before it is compared with a limit.
+	MinRateSpan = time.Second
+	// outageGap is how long most sends must succeed for limits.abortAfter to begin again.
+	outageGap = 5 * time.Second
+
+	never = time.Duration(math.MaxInt64 / 2)
+)
+
+// Judge follows a run in progress, because windows and intervals are not stored, and says when the run must stop. Times
+// count from the start of the load. It is not safe for concurrent use.
+type Judge struct {
+	plan       *workloads.Plan
+	abortAfter time.Duration
+	windows    []windowResults // by threshold
+	now        time.Duration   // end of the latest interval
+
+	sends        map[string]*sendHistory // by broker
+	measured     SendCount               // all sends after the warm-up
+	failing      failingSends
+	faults       []fault // the planned faults that have begun
+	lastFaultEnd time.Duration
+
+	interim       results.Ledger
+	lossConfirmed bool // a message was also lost in the ledger before, so its delivery was not just being recorded
+}
+
+// New returns the judge of a run. It stops the run when most sends have failed for abortAfter, unless that is 0.
+func New(plan *workloads.Plan, abortAfter time.Duration) *Judge {
+	j := &Judge{plan: plan, abortAfter: abortAfter, sends: map[string]*sendHistory{}}
+	for _, t := range plan.Thresholds {
+		j.windows = append(j.windows, windowResults{Threshold: t, limit: plan.Limits.LatenessP99})
+	}
+	return j
+}
+
+// failingSends is the latest time in which most sends have failed outside planned faults, for limits.abortAfter.
+type failingSends struct {
+	SendCount
+	from, to time.Duration // of the intervals in which most sends failed
+}
+
+// add takes the sends of the next interval. One without results does not end a series of failures, because sends to a
+// frozen broker have none until they time out.
+func (f *failingSends) add(from, to time.Duration, sends SendCount, isDuringFault bool) {
+	if f.All == 0 {
+		f.from = from
+	}
+	f.SendCount.add(sends)
+	if sends.mostFailed() {
+		f.to = to
+	}
+
+	hasRecovered := sends.All > 0 && to-f.to >= outageGap
+	if isDuringFault || hasRecovered || !f.mostFailed() {
+		*f = failingSends{}
+	}
+}
+
+// mostFailed reports whether most sends have failed for another reason than a late generator.
+func (c SendCount) mostFailed() bool { return 2*(c.Failed-c.LateDrops) > c.All-c.LateDrops }
+
+// AddWindow evaluates a window that has ended, for the threshold with this index in the plan.
+func (j *Judge) AddWindow(threshold int, w *Window) { j.windows[threshold].evaluate(w) }
+
+// NeedsLedger reports whether Abort depends on AddLedger.
+func (j *Judge) NeedsLedger() bool {
+	return slices.ContainsFunc(j.plan.Thresholds, func(t workloads.Threshold) bool { return t.AbortOnFail && t.Op == "" })
+}
+
+// AddLedger takes the ledger so far, in which a message counts as lost if its group is well past it.
+func (j *Judge) AddLedger(l results.Ledger) {
+	j.lossConfirmed = slices.ContainsFunc(l.Violations, func(v results.Violation) bool {
+		return slices.ContainsFunc(j.interim.Violations, func(o results.Violation) bool {
+			return v.Kind == results.KindLost && o.Kind == v.Kind && o.Producer == v.Producer && o.Sequence == v.Sequence
+		})
+	})
+	j.interim = l
+}
+
+// HasRunningValue reports whether SoFar needs the open window of a threshold. Missing deliveries, and the metrics that
+// are computed at the end, have no value before then.
+func HasRunningValue(t workloads.Threshold) bool {
+	return t.Op != "" && !t.Default && !isMissingShare(t) && !t.Def().Has(results.AtEnd)
+}
+
+// SoFar returns the workload's own thresholds with their values up to now, for display. It has no effect on the verdict.
+// counts are those of results.Snapshot.LedgerCounts, and open is as for Abort.
+func (j *Judge) SoFar(counts map[string]int64, open func(threshold int) *Window) (all []results.Threshold) {
+	for i, t := range j.plan.Thresholds {
+		n, counted := counts[t.Metric]
+		switch {
+		case t.Default:
+		case HasRunningValue(t):
+			all = append(all, j.windows[i].soFar(open(i)))
+		case counted && t.Group == "" && !t.Def().Has(results.Volume):
+			all = append(all, evaluated(t, float64(n), FormatValue(t, float64(n))).Threshold)
+		default:
+			all = append(all, unknown(t, i18n.Coded("actual.atEnd", "at the end"), i18n.None).Threshold)
+		}
+	}
+	return all
+}
+
+// Abort says why a run ends early. The zero value means that it does not.
+type Abort struct {
+	Reason    i18n.Message
+	Threshold *results.Threshold // that has failed; nil if there is another cause
+}
+
+// Abort says whether the load must stop after the latest interval, because a threshold with abortOnFail fails or most sends
+// have failed for too long. open returns the unfinished window of a threshold on an operation, or nil.
+func (j *Judge) Abort(open func(threshold int) *Window) Abort {
+	if limit := j.abortAfter; limit > 0 && j.failing.to-j.failing.from >= limit {
+		t := results.Threshold{Expression: "send.errorRate <= 50% per " + limit.String(), Default: true, Aborted: true,
+			Actual: i18n.Percent(j.failing.errorRate())}
+		return Abort{i18n.Coded("run.outage",
+			"the run was stopped after %s because most sends had failed for %s (limits.abortAfter)", i18n.Tenths(j.now), limit), &t}
+	}
+	for i, t := range j.plan.Thresholds {
+		if !t.AbortOnFail || j.now < t.DelayAbortEval {
+			continue
+		}
+
+		n, _ := j.interim.Value(t.Group, t.Metric)
+		isConfirmed := t.Metric != results.KindLost || j.lossConfirmed
+		var actual i18n.Message
+		if t.Op != "" {
+			actual = j.windows[i].failureSoFar(open(i))
+		} else if isConfirmed && !t.Holds(float64(n)) {
+			actual = FormatValue(t, float64(n))
+		}
+		if !actual.IsZero() {
+			return Abort{
+				i18n.Coded("run.abortOnFail", "the run was stopped after %s because threshold %s failed (abortOnFail)", i18n.Tenths(j.now), t.Text),
+				new(results.Threshold{Expression: t.Text, Aborted: true}.WithActual(actual)),
+			}
+		}
+	}
+	return Abort{}
+}

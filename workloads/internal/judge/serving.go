@@ -1,0 +1,208 @@
+package judge
+
+import (
+	"maps"
+	"slices"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+)
+
+// EndState is what the run has found out about the target after the load.
+type EndState struct {
+	Down     []string // nodes that have died, or that did not start again after a fault
+	LeftDown []string // brokers that a planned fault keeps from serving beyond the end of the run
+	Unrouted []string // brokers that have left the route
+	// Unreachable means that a broker did not respond to the last queries of the run.
+	Unreachable bool
+	// Probe has the sends of a new producer, by broker. It is nil if the run may not send any.
+	Probe      map[string]SendCount
+	ProbeError string // of the last send of the probe that failed
+}
+
+// probeMargin is by how much the error rate of a probe may exceed the rate that the plan allows. A probe is a small sample,
+// in which a broker with the allowed rate must not fail by chance.
+const probeMargin = 0.2
+
+// CountBrokers returns the number of brokers that a probe has to reach. The run must have ended, and all its sends must
+// have been added.
+func (j *Judge) CountBrokers(end *EndState) int { return len(j.brokers(end)) }
+
+// brokers returns the brokers that the load has used, or results.Unattributed if the driver has named none.
+func (j *Judge) brokers(end *EndState) []string {
+	all := slices.Concat(slices.Collect(maps.Keys(j.sends)), end.Unrouted)
+	all = slices.DeleteFunc(all, func(broker string) bool { return broker == results.Unattributed })
+	if len(all) == 0 {
+		return []string{results.Unattributed}
+	}
+
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// judgeServing returns the nodes and brokers that are proven not to serve at the end, and those of which that is not known.
+// A run that was stopped early has had no chance to see a recovery, so it proves only the death of a node.
+func (r *review) judgeServing() (down, unknown []string) {
+	down = slices.Clone(r.End.Down)
+	brokers := r.judge.brokers(&r.End)
+	if r.wasStopped() {
+		return down, brokers
+	}
+
+	if r.probeHasUnattributedErrors() && !r.judge.hasLastingFault(results.Unattributed) { // they count against all together
+		brokers = append(brokers, results.Unattributed)
+	}
+	for _, broker := range brokers {
+		switch r.acceptsSends(broker) {
+		case results.Refuted:
+			down = append(down, broker)
+		case results.Unknown:
+			unknown = append(unknown, broker)
+		}
+	}
+
+	// Consumers that wait prove nothing, because their client may be at fault. The read-back is a new reader.
+	for _, o := range r.Run.Outages {
+		switch {
+		case o.Clients != results.Consumers, !o.Unrecovered, slices.Contains(r.End.LeftDown, o.Broker):
+		case r.ReadBackErr != nil:
+			down = append(down, o.Broker)
+		case r.Plan.ConsumesOnly(): // in other runs, the check on loss is unknown
+			unknown = append(unknown, o.Broker)
+		}
+	}
+	if r.rejectsConsumers() {
+		down = append(down, results.Unattributed)
+	}
+	return down, unknown
+}
+
+// acceptsSends checks that a broker accepts sends at the end, or need not. The probe decides that. The last sends of the
+// load stand in for a probe that was not sent, or has not reached the broker.
+func (r *review) acceptsSends(broker string) results.State {
+	if slices.Contains(r.End.LeftDown, broker) {
+		return results.Proven
+	}
+
+	probe := r.probeOf(broker)
+	if r.judge.hasLastingFault(broker) { // such as that of a slave or a name server, which may explain any error
+		if probe.succeeded() > 0 || (probe.All == 0 && r.servedLast(broker)) {
+			return results.Proven
+		}
+		return results.Unknown
+	}
+
+	hasLeftRoute := slices.Contains(r.End.Unrouted, broker)
+	switch {
+	case probe.succeeded() > 0 && probe.errorRate() <= r.Plan.AllowedErrorRate()+probeMargin:
+		return results.Proven
+	case probe.All > 0:
+		return results.Refuted
+	case r.servedLast(broker):
+		return results.Proven
+	case hasLeftRoute && r.End.Probe != nil, r.neverRecovered(results.Producers, broker):
+		return results.Refuted
+	}
+	return results.Unknown
+}
+
+// servedLast reports whether the load has left no doubt that a broker serves. The broker must have acknowledged a send that
+// was called after its last error and its last fault, because concurrent sends may reach it in any order. One success is
+// no proof if it is among many errors.
+func (r *review) servedLast(broker string) bool {
+	// A request that has failed after the load may have been for this broker, unless the plan has left another node down.
+	hasFailedSince := r.End.Unreachable || r.probeHasUnattributedErrors()
+	isOfOtherNode := func(f fault) bool { return f.to == never && f.broker != broker }
+	isUnexplained := hasFailedSince && !slices.ContainsFunc(r.judge.faults, isOfOtherNode)
+	if isUnexplained || slices.Contains(r.End.Unrouted, broker) {
+		return false
+	}
+	if r.Plan.ConsumesOnly() {
+		return true
+	}
+
+	h := r.judge.historyOf(broker)
+	lastErrorEnd := max(h.lastErrorEnd, r.judge.historyOf(results.Unattributed).lastErrorEnd)
+	isLater := func(f fault) bool { return f.affects(broker) && f.lastChange() > h.lastAck }
+	hasLaterTrouble := lastErrorEnd > h.lastAck || slices.ContainsFunc(r.judge.faults, isLater)
+
+	return h.lastAck > 0 && !hasLaterTrouble && h.latestSends().errorRate() <= r.Plan.AllowedErrorRate()
+}
+
+func (r *review) probeHasUnattributedErrors() bool {
+	return r.End.Probe[results.Unattributed].Failed > 0
+}
+
+// adviseOnServing returns the one step that would show whether the brokers serve at the end.
+func (r *review) adviseOnServing() i18n.Message {
+	if r.judge.hasLastingFault(results.Unattributed) {
+		return adviseShorterFault()
+	}
+	if slices.ContainsFunc(r.Plan.Producers, func(p workloads.Producer) bool { return p.OneWay }) {
+		return i18n.Coded("advice.responses", "add a producer group that waits for responses, or let the run create its topics")
+	}
+	return i18n.Coded("advice.longerRun", "let the run go on for longer")
+}
+
+func adviseShorterFault() i18n.Message {
+	return i18n.Coded("advice.shorterFault", "let each fault end before the run does, with a shorter `for`")
+}
+
+// probeNotes gives the cause of the probe's errors if a broker does not serve.
+func (r *review) probeNotes() []i18n.Message {
+	if len(r.Run.Unrecovered) == 0 || r.End.ProbeError == "" {
+		return nil
+	}
+
+	note := i18n.Coded("probe.error", "the last error of a new producer after the load was: %s", i18n.Term(r.End.ProbeError))
+	return []i18n.Message{note}
+}
+
+func (r *review) neverRecovered(clients, broker string) bool {
+	return slices.ContainsFunc(r.Run.Outages, func(o results.Outage) bool {
+		return o.Unrecovered && o.Clients == clients && o.Broker == broker
+	})
+}
+
+// rejectsConsumers reports whether the target has rejected the consumers until the end, for a reason that does not pass.
+// After a fault, a broker also does that until the next heartbeat of a client has registered its group again. A correct
+// broker rejects acknowledgements that come after the invisible time.
+func (r *review) rejectsConsumers() bool {
+	isRejection := func(k ClientError) bool {
+		return k.Permanent && k.Op != driver.OpAck && k.Persists() && r.lastsUntilEnd(&k)
+	}
+	return slices.ContainsFunc(r.ClientErrors, isRejection) && !r.hadFaults()
+}
+
+func (r *review) hadFaults() bool { return len(r.judge.expectedFaults(r.Run.Outages)) > 0 }
+
+// probeOf returns the sends of the probe to a broker. results.Unattributed stands for all that should serve at the end.
+func (r *review) probeOf(broker string) (sum SendCount) {
+	for name, sends := range r.End.Probe {
+		isMeant := name == broker || broker == results.Unattributed
+		if isMeant && !slices.Contains(r.End.LeftDown, name) {
+			sum.add(sends)
+		}
+	}
+	return sum
+}
+
+// probeIsHealthy reports whether a new producer was served without errors.
+func (r *review) probeIsHealthy() bool {
+	all := r.probeOf(results.Unattributed)
+	return all.All > 0 && all.isHealthy()
+}
+
+// displayNames returns the sorted names of brokers and nodes. It leaves out results.Unattributed unless there is no other.
+func displayNames(all []string) []string {
+	names := append([]string{}, all...)
+	names = slices.DeleteFunc(names, func(name string) bool { return name == results.Unattributed })
+	if len(names) == 0 && len(all) > 0 {
+		return []string{results.Unattributed}
+	}
+
+	slices.Sort(names)
+	return slices.Compact(names)
+}

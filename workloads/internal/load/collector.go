@@ -1,0 +1,328 @@
+package load
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/ledger"
+	"rmqbench/workloads/internal/load/internal/accounting"
+	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/observation"
+	"rmqbench/workloads/internal/load/internal/recorder"
+)
+
+const (
+	// The time between rounds is the resolution of the backlog. Short rounds also keep the accounting's bursts of work
+	// short, which matters if the accounting shares a process with the generator. However, each round costs a request to
+	// each remote generator.
+	shortRound = 20 * time.Millisecond
+	longRound  = 100 * time.Millisecond
+	// journalTimeout bounds the wait for a stalled generator before a rewind or after a fault.
+	journalTimeout = 5 * time.Second
+	// maxReportLag limits the growth of remote generators' journals if the coordinator or the network cannot keep up. It
+	// is longer than rpc.IdleTimeout, which limits that growth if either end is frozen.
+	maxReportLag = 45 * time.Second
+)
+
+// collector moves the data of a run. In each round it pulls a report from all generators into the accounting. It passes
+// windows and intervals on to the judge and to the output. It never waits for the output.
+type collector struct {
+	generators fleet
+	clock      *clock.Run
+	end        *ending
+	samplers   *samplers
+	out        *output
+
+	errors   recorder.Errors            // of all clients, and of the coordinator's own requests
+	declined chan *observation.Declined // the first message that a guarded group declined
+	ledger   *ledger.Ledger             // the accounting's ledger; safe for concurrent use
+
+	quit    chan struct{}
+	running sync.WaitGroup
+
+	mu                       lock // held during a round; guards the fields below
+	accounting               *accounting.Aggregator
+	judge                    *judge.Judge
+	lastInterim, nextInterim time.Time
+	nextThresholds           time.Duration // when the timeline next gets the thresholds so far
+}
+
+// thresholdsInterval is how often the timeline gets the thresholds so far. They would double the size of every point.
+const thresholdsInterval = 3 * time.Second
+
+func newCollector(generators fleet, c *clock.Run, end *ending, j *judge.Judge, s *samplers, out *output) *collector {
+	return &collector{
+		generators: generators, clock: c, end: end, judge: j, samplers: s, out: out,
+		declined: make(chan *observation.Declined, 1), quit: make(chan struct{}), mu: newLock(),
+	}
+}
+
+// open begins the rounds. It must be called before the first member starts, because that member may get a backlog of any
+// size.
+func (c *collector) open(a *accounting.Aggregator) {
+	c.accounting, c.ledger = a, a.Ledger
+	c.running.Go(c.runRounds)
+}
+
+// setStart lets the load begin after lead.
+func (c *collector) setStart(lead time.Duration) {
+	c.samplers.start()
+	c.view(func(a *accounting.Aggregator) {
+		c.clock.SetStart(c.clock.Now().Add(lead))
+		a.Start(c.clock.Start)
+	})
+}
+
+// startIntervals begins the timeline, and the sampling of the target.
+func (c *collector) startIntervals(length time.Duration) {
+	c.running.Go(func() {
+		defer c.samplers.poll()()
+		c.runIntervals(length)
+	})
+}
+
+// close ends the rounds and the last interval, which is shorter than the others. It waits until all intervals are written.
+func (c *collector) close() {
+	close(c.quit)
+	c.running.Wait()
+	c.out.disk.Flush()
+}
+
+// view calls f between two rounds.
+func (c *collector) view(f func(*accounting.Aggregator)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f(c.accounting)
+}
+
+// record runs a round and then calls f, so that an event is recorded after all observations that preceded the event.
+func (c *collector) record(f func(*accounting.Aggregator)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.round(observation.Request{})
+	f(c.accounting)
+}
+
+// round adds a report of each generator to the accounting, and returns the time of the run. The caller holds c.mu.
+func (c *collector) round(request observation.Request) time.Duration {
+	if c.clock.HasStart() {
+		request.At = c.clock.Elapsed()
+	}
+	// If a remote generator dies, its tallies must cover the same time as its journal and the phase. So every round
+	// requests tallies.
+	request.Tallies = request.Tallies || c.generators.isRemote()
+	for stale := true; stale; {
+		var round []*observation.Report
+		round, stale = c.generators.pull(request, func(g *link, err error) { c.abandon(g, request.At, err) })
+		for _, r := range round {
+			if r != nil && r.Declined != nil && len(c.declined) == 0 {
+				c.declined <- r.Declined
+			}
+		}
+		if err := c.accounting.Add(request.At, round); err != nil {
+			c.end.fail(i18n.MessageOf(err))
+		}
+	}
+	return request.At
+}
+
+// abandon considers a remote generator dead. A generator discards what it has reported, so one failed request leaves a
+// permanent gap.
+func (c *collector) abandon(g *link, at time.Duration, err error) {
+	g.Conn.Close()
+	if c.accounting.Abandon(g.index); !g.final {
+		c.end.fail(i18n.Coded("generator.died", "generator %d (%s) was lost %s into the run (%v); the results up to then are kept, "+
+			"except for what it had not reported yet",
+			g.index, g.Host, i18n.Tenths(at), err))
+	}
+}
+
+// runRounds runs rounds at regular intervals, and an extra round at the start of each phase.
+func (c *collector) runRounds() {
+	for pause := shortRound; c.sleep(pause); {
+		c.record(func(a *accounting.Aggregator) {
+			if pause = shortRound; c.generators.isRemote() && !a.IsCatchingUp() {
+				pause = longRound
+			}
+		})
+		c.checkReportLag()
+	}
+}
+
+// checkReportLag stops the run if the accounting is more than maxReportLag behind a remote generator.
+func (c *collector) checkReportLag() {
+	if !c.generators.isRemote() || !c.clock.HasStart() || c.ledger.RecordedUntil(c.clock.Timestamp().Add(-maxReportLag)) {
+		return
+	}
+	if at := c.clock.Elapsed(); at > maxReportLag {
+		c.end.abort(i18n.Coded("reports.behind", "the run was stopped after %s because the coordinator was more than %s behind its "+
+			"generators; lower the rate, or give the coordinator more CPU or a faster network", i18n.Tenths(at), maxReportLag))
+	}
+}
+
+// sleep waits for d, but at most until the next phase begins. It returns false after close.
+func (c *collector) sleep(d time.Duration) bool {
+	if !c.clock.HasStart() || c.clock.IsStopped() {
+		return clock.Sleep(d, c.quit)
+	}
+	now := c.clock.Elapsed()
+	phase := c.clock.PhaseAt(now)
+	if now >= c.clock.To(phase) { // the last phase is over
+		return clock.Sleep(d, c.quit)
+	}
+	remaining := func() time.Duration { return min(now+d, c.clock.To(phase)) - c.clock.Elapsed() }
+	return clock.Sleep(remaining(), c.clock.PhaseEnded(phase)) || clock.Sleep(remaining(), c.quit)
+}
+
+// awaitJournals waits until the ledger has everything that the generators have recorded so far, but at most for
+// journalTimeout.
+func (c *collector) awaitJournals() {
+	began := c.clock.Timestamp()
+	c.roundsUntil(func() bool { return c.ledger.RecordedUntil(began) || c.clock.Since(began) >= journalTimeout })
+}
+
+// awaitFinalReports waits until each generator, which must have been stopped, has reported everything or has died.
+func (c *collector) awaitFinalReports() {
+	c.roundsUntil(func() bool {
+		return !slices.ContainsFunc(c.generators, func(g *link) bool { return !g.final && !g.dead })
+	})
+}
+
+func (c *collector) roundsUntil(condition func() bool) {
+	for holds := false; ; time.Sleep(shortRound) {
+		if c.record(func(*accounting.Aggregator) { holds = condition() }); holds {
+			return
+		}
+	}
+}
+
+// runIntervals collects the tallies at the end of each interval and of each window, until close.
+func (c *collector) runIntervals(length time.Duration) {
+	clock.Sleep(-c.clock.Elapsed()-startLead/2, c.quit)
+	c.samplers.usage.Sample() // discard the time before the load, here and in the generators
+	c.view(func(*accounting.Aggregator) { c.round(observation.Request{EndsInterval: true}) })
+	for from, last := time.Duration(0), false; !last; {
+		var wakeup time.Duration
+		next := from.Truncate(length) + length
+		c.view(func(a *accounting.Aggregator) { wakeup = a.NextWindowEnd(next) })
+		switch last = !c.sleep(wakeup - c.clock.Elapsed()); {
+		case last || c.clock.Elapsed() >= next:
+			snapshot, ended := c.endInterval(last)
+			c.samplers.addNodeSamples(&snapshot.Point)
+			c.out.addInterval(snapshot, ended.From, ended.To, c.ledger)
+			from = ended.To
+		default:
+			c.view(func(a *accounting.Aggregator) {
+				c.round(observation.Request{Tallies: true})
+				a.Collect(false, c.judge.AddWindow)
+			})
+		}
+	}
+}
+
+// endInterval closes the current interval, and stops the run if the judge says so. The run is not stopped during the
+// drain, because the drain puts no more load on the target.
+func (c *collector) endInterval(last bool) (results.Snapshot, judge.Interval) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.round(observation.Request{EndsInterval: true})
+	c.accounting.Collect(last, c.judge.AddWindow)
+	c.samplers.live.addObserved(c.accounting.TakeOutageEvents()...)
+	snapshot, ended := c.accounting.EndInterval(c.samplers.take())
+	if now >= c.nextThresholds {
+		snapshot.Point.Thresholds, c.nextThresholds = c.judge.SoFar(snapshot.Point.Ledger, c.accounting.OpenWindow), now+thresholdsInterval
+	}
+	if c.judge.AddInterval(ended); now < c.clock.LoadEnd() && !c.clock.IsStopped() {
+		c.updateInterim()
+		if abort := c.judge.Abort(c.accounting.OpenWindow); !abort.Reason.IsZero() {
+			c.end.stop(abort)
+		}
+	}
+	return snapshot, ended
+}
+
+// updateInterim passes the ledger's interim result to the judge. Like saving the ledger, this is throttled by
+// ledgerSaveFactor.
+func (c *collector) updateInterim() {
+	began := c.clock.Timestamp()
+	if !c.judge.NeedsLedger() || began.Before(c.nextInterim) || !c.lastInterim.IsZero() && !c.ledger.RecordedUntil(c.lastInterim) {
+		return
+	}
+	l, err := c.ledger.Interim()
+	if err != nil {
+		c.end.abort(i18n.MessageOf(err))
+	}
+	c.judge.AddLedger(l)
+	c.lastInterim, c.nextInterim = c.clock.Timestamp(), began.Add(ledgerSaveFactor*c.clock.Since(began))
+}
+
+// hasSendsTo calls judge.Judge.HasSendsTo with all sends so far.
+func (c *collector) hasSendsTo(broker string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.passSendsToJudge()
+	return c.judge.HasSendsTo(broker)
+}
+
+// beginFault tells the judge that a planned fault begins, and returns a function that tells it that the fault is over. broker
+// is as for judge.Judge.BeginFault.
+func (c *collector) beginFault(broker string) (end func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.passSendsToJudge()
+	endFault := c.judge.BeginFault(broker)
+
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+
+		c.passSendsToJudge()
+		endFault()
+	}
+}
+
+// followRecovery passes the sends to the judge at short intervals, until ctx ends. The intervals of the timeline are too
+// long to tell the errors of a fault from those that begin soon after the recovery.
+func (c *collector) followRecovery(ctx context.Context) {
+	for clock.Sleep(longRound, ctx.Done()) {
+		c.mu.Lock()
+		c.passSendsToJudge()
+		c.mu.Unlock()
+	}
+}
+
+// passSendsToJudge gives the judge the sends that have ended so far in the current interval. The caller holds c.mu.
+func (c *collector) passSendsToJudge() {
+	c.round(observation.Request{Tallies: true})
+	c.accounting.Collect(false, c.judge.AddWindow)
+	c.judge.AddInterval(c.accounting.TakeSends())
+}
+
+// requestFailed records the error of one of the coordinator's own requests.
+func (co *coordinator) requestFailed(op driver.Op, err error) {
+	if k := co.collector.errors.Add(recorder.ErrorKey{Op: op}, err.Error(), 0, co.clock.Now()); k.Since.Equal(k.Last) {
+		co.log.Warn("client request failed", "request", op, "error", err)
+	}
+}
+
+// finish writes what remains after close, and returns the measurement; see accounting.Aggregator.Finish.
+func (c *collector) finish(consumedAll []bool) *judge.Measurement {
+	measured, evidence := c.accounting.Finish(consumedAll, c.end.isAborted())
+	measured.Run.Nodes = c.samplers.usage.Nodes()
+	measured.Run.Replication = c.samplers.slaves.summary()
+
+	// An error during the load has stopped the run, and is its cause already.
+	if err := c.out.finish(c.accounting); err != nil && c.end.cause().Reason.Code != "results.writeFailed" {
+		failure := i18n.Coded("results.writeFailedAtEnd", "the final results could not be written (%v)", err)
+		evidence.Failures = append(evidence.Failures, failure.Advise("advice.space", "free disk space or choose another --out"))
+	}
+	return &judge.Measurement{Case: *measured, Evidence: *evidence, Judge: c.judge}
+}

@@ -1,0 +1,248 @@
+package load
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/profiles"
+	"rmqbench/profiles/faults"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/failover"
+)
+
+// fakeCluster is a cluster of which the roles are known, unless there is an error.
+type fakeCluster struct {
+	FaultInjector
+	err error
+}
+
+func (t fakeCluster) Roles(context.Context) (*profiles.Roles, error) {
+	if t.err != nil {
+		return new(profiles.Roles), t.err
+	}
+	return &profiles.Roles{Leader: "c:1", Groups: []profiles.Group{
+		{Name: "broker-a", Master: "a:1", Replicas: []profiles.Replica{{Address: "a:1"}, {Address: "a:2", ID: 1}, {Address: "a:3", ID: 2}}},
+		{Name: "broker-b", Master: "b:1", Replicas: []profiles.Replica{{Address: "b:1"}}},
+	}}, nil
+}
+
+func (fakeCluster) nodes() []profiles.Node {
+	return []profiles.Node{
+		{Name: "controller-1", Role: profiles.RoleController, Address: "c:1", PID: 1},
+		{Name: "controller-2", Role: profiles.RoleController, Address: "c:2"},
+		{Name: "controller-3", Role: profiles.RoleController, Address: "c:3", PID: 3},
+		{Name: "broker-a-1", Role: profiles.RoleBroker, Group: "broker-a", Address: "a:1", PID: 4},
+		{Name: "broker-a-2", Role: profiles.RoleBroker, Group: "broker-a", Address: "a:2"},
+		{Name: "broker-a-3", Role: profiles.RoleBroker, Group: "broker-a", Address: "a:3", PID: 6},
+		{Name: "broker-b", Role: profiles.RoleBroker, Group: "broker-b", Address: "b:1", PID: 7},
+	}
+}
+
+func (t fakeCluster) choose(seed uint64, target string) (failover.Target, error) {
+	co := &coordinator{cfg: Config{Faults: t, Nodes: t.nodes}, plan: &workloads.Plan{Seed: seed}, clock: clock.NewRun(plainClock{}, new(workloads.Plan))}
+	co.clock.SetStart(time.Now())
+	return co.chooseTarget(context.Background(), &faults.Fault{Action: faults.Kill, Target: target})
+}
+
+// A node that is down has no role, so "any slave" chooses one that is up.
+func TestChooseTarget(t *testing.T) {
+	t.Parallel()
+	a, silent := []string{"a:1", "a:2", "a:3"}, errors.New("no response")
+	for _, tt := range []struct {
+		target string
+		err    error // returned by Roles
+		want   failover.Target
+		wrong  string
+	}{
+		{"any slave", nil, failover.Target{Name: "broker-a-3", Address: "a:3", Role: "slave", Broker: "broker-a", Master: "a:1", Replicas: a, Controller: "c:1"}, ""},
+		{"master of broker-b", nil, failover.Target{Name: "broker-b", Address: "b:1", Role: "master", Broker: "broker-b", Master: "b:1", Replicas: []string{"b:1"}, Controller: "c:1"}, ""},
+		{"controller follower", nil, failover.Target{Name: "controller-3", Address: "c:3", Role: "controller follower", Broker: "broker-a", Master: "a:1", Replicas: a, Controller: "c:1"}, ""},
+		{"broker-b", silent, failover.Target{Name: "broker-b", Address: "b:1"}, ""},
+		{"any master", silent, failover.Target{}, "looking for any master: no response"},
+		{"slave of broker-b", nil, failover.Target{}, "there is no slave of broker-b now; there are controller-1 controller leader, controller-2, " +
+			"controller-3 controller follower, broker-a-1 master, broker-a-2, broker-a-3 slave, broker-b master"},
+	} {
+		got, err := fakeCluster{err: tt.err}.choose(1, tt.target)
+		if !reflect.DeepEqual(got, tt.want) {
+			t.Errorf("%s: %+v, want %+v", tt.target, got, tt.want)
+		}
+		if (err != nil || tt.wrong != "") && (err == nil || err.Error() != tt.wrong) {
+			t.Errorf("%s: %v, want %q", tt.target, err, tt.wrong)
+		}
+	}
+}
+
+// Of several masters the seed chooses one, and always the same.
+func TestTargetFollowsSeed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) { // the choice also depends on the time of the run
+		faulted := map[string]bool{}
+		for seed := range uint64(20) {
+			first, err := fakeCluster{}.choose(seed, "any master")
+			again, _ := fakeCluster{}.choose(seed, "any master")
+			if err != nil || first.Name != again.Name {
+				t.Errorf("seed %d: %q, then %q, %v", seed, first.Name, again.Name, err)
+			}
+			faulted[first.Name] = true
+		}
+		if len(faulted) != 2 {
+			t.Errorf("20 seeds choose only %v", faulted)
+		}
+	})
+}
+
+// lateBackup is a pair of servers whose backup is in sync from a time on.
+type lateBackup struct {
+	deletedPod
+	inSyncAt time.Time
+}
+
+func (p *lateBackup) Roles(context.Context) (*profiles.Roles, error) {
+	return &profiles.Roles{Groups: []profiles.Group{{Name: "broker-a", Master: "a:1", Replicas: []profiles.Replica{
+		{Address: "a:1", InSync: true}, {Address: "a:2", InSync: p.inSyncAt.Before(time.Now())},
+	}}}}, nil
+}
+
+// A target without probes, whose topics cannot be read again, has only the gaps of its clients. Its roles tell when
+// a replica can take over.
+func TestFaultWithoutProber(t *testing.T) {
+	t.Parallel()
+	tg := newTarget()
+	pair := &lateBackup{deletedPod: deletedPod{fakeAdmin: fakeAdmin{t: tg}}}
+	cfg := configOf(tg, parsePlan(t, `
+producers: {a: {}}
+consumers: {c: {}}
+phases:
+  only: {duration: 8s, arrivals: 100/s, events: [{at: 1s, fault: {kill: master of broker-a}}]}
+`))
+	tg.plant, cfg.Faults, cfg.Admin = pair.plant, pair, nil
+	cfg.Nodes = func() []profiles.Node {
+		return []profiles.Node{{Name: "broker-a-1", Group: "broker-a", Address: "a:1", PID: 1}}
+	}
+	pair.inSyncAt = time.Date(2000, 1, 1, 0, 0, 3, 0, time.UTC) // synctest's clock begins at midnight
+	r := new(testFleet).run(t, cfg, nil)
+	if len(r.Faults) != 1 {
+		t.Fatalf("faults %+v, events %+v", r.Faults, r.Events)
+	}
+	if f := r.Faults[0]; f.AtMillis < 2000 || f.Ready != 1 || f.Probed() || !f.Unread || f.Gap[results.GapClient] < 700 {
+		t.Errorf("%+v", f)
+	}
+}
+
+// With faultProbes: false, a target that could be probed gets no probes, and the gaps of its clients are still measured.
+func TestFaultProbesCanBeTurnedOff(t *testing.T) {
+	t.Parallel()
+	tg := newTarget()
+	pod := &deletedPod{fakeAdmin: fakeAdmin{t: tg}}
+	cfg := configOf(tg, parsePlan(t, `
+faultProbes: false
+producers: {a: {}}
+phases:
+  only: {duration: 4s, arrivals: 100/s, events: [{at: 1s, fault: {kill: broker-a-1}}]}
+`))
+	tg.plant, cfg.Faults = pod.plant, pod
+	cfg.Admin = struct {
+		*deletedPod
+		driver.Prober // nil, so that a probe panics
+	}{deletedPod: pod}
+	cfg.Nodes = func() []profiles.Node {
+		return []profiles.Node{{Name: "broker-a-1", Group: "broker-a", Address: "a:1", PID: 1}}
+	}
+	r := new(testFleet).run(t, cfg, nil)
+	if len(r.Faults) != 1 || r.Faults[0].Probed() || r.Faults[0].Gap[results.GapClient] < 700 {
+		t.Errorf("faults %+v, events %+v", r.Faults, r.Events)
+	}
+}
+
+// deletedPod is a fault that loses the last three messages, and makes the target unreachable for 700 ms. As the
+// target's admin client it reads back the others.
+type deletedPod struct {
+	fakeAdmin
+	until  time.Time
+	stored []*driver.Received // by offset; nil if lost
+}
+
+func (p *deletedPod) plant(m *driver.Message) anomaly {
+	if time.Now().Before(p.until) {
+		return unsent
+	}
+	p.stored = append(p.stored, &driver.Received{Topic: m.Topic, Body: slices.Clone(m.Body)})
+	return noAnomaly
+}
+
+func (*deletedPod) Roles(context.Context) (*profiles.Roles, error) { return new(profiles.Roles), nil }
+
+func (p *deletedPod) Fault(context.Context, faults.Fault) (Effect, error) {
+	p.t.mu.Lock()
+	defer p.t.mu.Unlock()
+	clear(p.stored[len(p.stored)-3:])
+	p.until = time.Now().Add(700 * time.Millisecond)
+	return Effect{At: time.Now(), Uncertainty: 80 * time.Millisecond, DeletedPod: true, Over: func(context.Context) error {
+		time.Sleep(2 * time.Second)
+		return nil
+	}}, nil
+}
+
+func (p *deletedPod) Messages(_ context.Context, _ string, f func(*driver.Received)) error {
+	for _, r := range p.stored {
+		if r != nil {
+			f(r)
+		}
+	}
+	return nil
+}
+
+// Generators with different clocks see the gaps, the live events and the missing messages that one process sees.
+func TestFaultWithGenerators(t *testing.T) {
+	t.Parallel()
+	measure := func(generators int) (f results.Fault, live []results.LiveEvent) {
+		tg := newTarget()
+		pod := &deletedPod{fakeAdmin: fakeAdmin{t: tg}}
+		cfg := configOf(tg, parsePlan(t, `
+producers: {a: {}}
+consumers: {c: {members: 3}}
+phases:
+  only: {duration: 4s, arrivals: 100/s, events: [{at: 1s, fault: {kill: mq-0, for: 10s}}]}
+`))
+		tg.plant, cfg.Admin, cfg.Faults = pod.plant, pod, pod
+		cfg.Nodes = func() []profiles.Node { return []profiles.Node{{Name: "mq-0"}} }
+		sink := &memorySink{}
+		cfg.Out = sink
+		r := (&testFleet{size: generators, adjust: func(i int, cfg *Config) {
+			skewed := new(skewedClock)
+			skewed.ahead.Store(int64(time.Duration(i-1) * time.Minute))
+			cfg.Clock, cfg.Out = skewed, nil
+		}}).run(t, cfg, nil)
+		if len(r.Faults) != 1 {
+			t.Fatalf("faults %+v, events %+v", r.Faults, r.Events)
+		}
+		f = r.Faults[0]
+		for i := range f.Missing { // each generator has producers of its own
+			f.Missing[i].Producer, f.Missing[i].Sequence = 0, 0
+		}
+		slices.SortFunc(f.Missing, func(a, b results.Missing) int { return int(a.Offset - b.Offset) })
+		for _, p := range sink.points {
+			live = append(live, p.Events...)
+		}
+		return f, live
+	}
+	want, wantLive := measure(0)
+	got, gotLive := measure(3)
+	if diff := cmp.Diff(want, got) + cmp.Diff(wantLive, gotLive); diff != "" {
+		t.Errorf("(-one process +generators):\n%s", diff)
+	}
+	if got.Gap[results.GapClient] < 700 || got.Gap[results.GapConsume] < 700 || got.MissingCount != 3 || got.Missing[0].Broker != "broker-a" ||
+		got.ForMillis != 2000 || len(got.Notes) != 3 || len(gotLive) < 4 {
+		t.Errorf("%+v\n%+v", got, gotLive)
+	}
+}

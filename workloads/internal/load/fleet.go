@@ -1,0 +1,125 @@
+package load
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/workloads/internal/load/internal/generator"
+	"rmqbench/workloads/internal/load/internal/observation"
+	"rmqbench/workloads/internal/rpc"
+)
+
+// reportTimeout is how long a round waits for generators. A report that arrives later belongs to a later round.
+const reportTimeout = 250 * time.Millisecond
+
+// Generator is the coordinator's connection to a process that has called Serve for the run.
+type Generator struct {
+	Conn *rpc.Conn
+	Host string // the name of the generator's pod or machine
+}
+
+// fleet has the generators of a run, by index.
+type fleet []*link
+
+// link is what the coordinator knows about a generator.
+type link struct {
+	generator.Control
+	Generator // zero for the generator in this process
+	index     int
+	offset    clockOffset // before the load
+
+	// The collector's lock guards the fields below.
+	owed  chan reportResult   // the report that was requested and not taken yet, or nil
+	next  observation.Request // includes what rounds requested while the generator owed a report
+	final bool                // the generator has reported all of its observations
+	dead  bool
+}
+
+type reportResult struct {
+	report *observation.Report
+	err    error
+}
+
+func remoteFleet(generators []Generator) (f fleet) {
+	for i, g := range generators {
+		f = append(f, &link{Control: generator.Remote(g.Conn), Generator: g, index: i})
+	}
+	return f
+}
+
+func (f fleet) isRemote() bool { return f[0].Conn != nil }
+
+// CallAll calls f concurrently for all generators, and waits for all calls. It returns the error of the failed generator
+// with the lowest index, prefixed with the generator's index and host.
+func CallAll(generators []Generator, f func(index int, conn *rpc.Conn) error) error {
+	return remoteFleet(generators).each(func(g *link) error { return f(g.index, g.Conn) })
+}
+
+// each is CallAll for a fleet.
+func (f fleet) each(call func(*link) error) error {
+	errs := make([]error, len(f))
+	var all sync.WaitGroup
+	for i, g := range f {
+		all.Go(func() { errs[i] = g.blame(call(g)) })
+	}
+	all.Wait()
+	return cmp.Or(errs...)
+}
+
+// blame adds the index and host of a remote generator to the error of a command. err may be nil.
+func (g *link) blame(err error) error {
+	if err == nil || g.Conn == nil {
+		return err
+	}
+	return i18n.Errorf("generator %d (%s): %w", g.index, g.Host, err)
+}
+
+// pull fetches a report from each generator, and calls died for each generator that fails. It waits at most reportTimeout,
+// and does not wait for a generator that still owes an earlier report. If such earlier reports have arrived, pull returns
+// only these reports, and sets stale.
+func (f fleet) pull(request observation.Request, died func(*link, error)) (round []*observation.Report, stale bool) {
+	round = make([]*observation.Report, len(f))
+	take := func(g *link, r reportResult) {
+		if g.owed, g.dead = nil, r.err != nil; g.dead {
+			died(g, r.err)
+		} else {
+			round[g.index], g.final = r.report, r.report.Final != nil
+		}
+	}
+	var asked fleet
+	for _, g := range f {
+		if len(g.owed) > 0 {
+			take(g, <-g.owed)
+			stale = true
+		}
+	}
+	for _, g := range f {
+		g.next = observation.Request{
+			At: request.At, Tallies: g.next.Tallies || request.Tallies, EndsInterval: g.next.EndsInterval || request.EndsInterval,
+		}
+		if g.owed == nil && !g.dead && !stale {
+			owed, request := make(chan reportResult, 1), g.next
+			g.owed, g.next, asked = owed, observation.Request{}, append(asked, g)
+			go func() {
+				r, err := g.Report(context.Background(), request)
+				owed <- reportResult{r, err}
+			}()
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), reportTimeout)
+	defer cancel()
+	for _, g := range asked {
+		select {
+		case r := <-g.owed:
+			take(g, r)
+		case <-ctx.Done():
+			if len(g.owed) > 0 {
+				take(g, <-g.owed)
+			}
+		}
+	}
+	return round, stale
+}

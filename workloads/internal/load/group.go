@@ -1,0 +1,273 @@
+package load
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/internal/accounting"
+	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/generator"
+	"rmqbench/workloads/internal/load/internal/layout"
+)
+
+// consumerGroup decides which members a consumer group has, and in which generators they run.
+type consumerGroup struct {
+	layout     *layout.Layout
+	clock      *clock.Run
+	log        *slog.Logger
+	admin      driver.GroupClient // nil unless the run is client-only
+	protocol   driver.Protocol
+	generators fleet
+	collector  *collector
+	end        *ending
+
+	index   int // in the plan
+	spec    *workloads.Consumer
+	topics  *layout.TopicSet
+	sharing groupSharing
+	replay  *replay // the rewind being followed, or nil; guarded by the collector's lock
+
+	changing lock // serializes membership changes and rewinds
+	want     int  // number of members that the group should have
+
+	mu      sync.Mutex
+	members []*member // the oldest first
+	started int       // members ever started
+	slow    int       // number of slow members
+}
+
+// member is a consumer that runs in a generator.
+type member struct {
+	generator.Member
+	name string
+	host *link
+}
+
+func (g *consumerGroup) name() string { return g.layout.Name(g.spec.Name) }
+
+// config returns the part of the configuration that all members share.
+func (g *consumerGroup) config() driver.ConsumerConfig {
+	return g.layout.ConsumerConfig(g.spec, g.isGuarded())
+}
+
+func (g *consumerGroup) size() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.members)
+}
+
+// start starts the initial members concurrently. An orderly member that started before the others would lock all
+// queues, and could hold the locks for a minute.
+func (g *consumerGroup) start(ctx context.Context) error {
+	g.want = g.layout.MembersAtStart(g.spec)
+	errs := make([]error, g.want)
+	var wg sync.WaitGroup
+	for i := range errs {
+		wg.Go(func() { _, errs[i] = g.join(ctx, g.want) })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// setMembers resizes the group to n members, waits until the new members own their queues, and describes the change.
+func (g *consumerGroup) setMembers(ctx context.Context, n int) (i18n.Message, error) {
+	text, joined, err := g.resize(ctx, n)
+	return g.awaitJoined(ctx, text, joined, err)
+}
+
+// awaitJoined completes a membership change by waiting until the new members own their queues. text and err are the
+// result of the change so far. If the run ends first, awaitJoined returns no error.
+func (g *consumerGroup) awaitJoined(ctx context.Context, text i18n.Message, joined []*member, err error) (i18n.Message, error) {
+	if err == nil {
+		err = g.awaitReady(ctx, joined)
+	}
+	if err != nil && g.clock.IsStopped() {
+		return text.And(i18n.Coded("members.unassigned", "the run ended before the new members had queues")), nil
+	}
+	return text, err
+}
+
+// resize starts or closes members. It returns the new members without waiting for their queues, because client-go
+// may take a minute to reassign a queue and the next change must not be late.
+func (g *consumerGroup) resize(ctx context.Context, n int) (text i18n.Message, joined []*member, err error) {
+	g.changing.Lock()
+	defer g.changing.Unlock()
+	have := g.size()
+	if n >= have {
+		g.announceSize(n)
+	}
+	g.want = n
+	var uncommitted i18n.Message
+	for g.size() > n {
+		g.announceSize(g.size() - 1) // the other members keep consuming until they are closed
+		g.mu.Lock()
+		m := g.members[len(g.members)-1]
+		g.mu.Unlock()
+		uncommitted = uncommitted.And(g.describeCommitFailure(m, g.leave(m)))
+	}
+	for range n - g.size() {
+		m, err := g.joinWithRetry(ctx)
+		if err != nil {
+			return i18n.Coded("members.resized", "%d members now, %d before", g.size(), have), nil, err
+		}
+		joined = append(joined, m)
+	}
+	return i18n.Coded("members.resized", "%d members now, %d before", g.size(), have).And(uncommitted), joined, nil
+}
+
+// announceSize tells the accounting that members are about to join or leave.
+func (g *consumerGroup) announceSize(n int) {
+	g.collector.record(func(a *accounting.Aggregator) { a.Resize(g.index, n) })
+}
+
+func (g *consumerGroup) describeCommitFailure(m *member, err error) i18n.Message {
+	if err == nil {
+		return i18n.Message{}
+	}
+	g.log.Warn("a member left without committing", "member", m.name, "error", err)
+	return i18n.Coded("member.uncommitted", "%s could not commit its offsets", m.name)
+}
+
+var errRunEnded = i18n.CodedErrorf("member.notJoined", "the run ended before the member had joined")
+
+// join starts one member, without waiting until it owns queues. For together, see driver.ConsumerConfig.Together.
+func (g *consumerGroup) join(ctx context.Context, together int) (*member, error) {
+	m := g.newMember(together)
+	if err := m.host.blame(m.host.Join(ctx, m.Member)); err != nil {
+		if g.remove(m); g.clock.IsStopped() {
+			err = errRunEnded
+		}
+		return nil, i18n.Errorf("starting consumer %s: %w", m.name, err)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.members = append(g.members, m)
+	slices.SortFunc(g.members, func(a, b *member) int { return a.Number - b.Number })
+	return m, nil
+}
+
+// joinWithRetry retries join until the run ends, because a broker may be down during the load.
+func (g *consumerGroup) joinWithRetry(ctx context.Context) (*member, error) {
+	m, err := g.join(ctx, 0)
+	for err != nil && g.clock.WaitUntil(g.clock.Elapsed()+time.Second) {
+		m, err = g.join(ctx, 0)
+	}
+	return m, err
+}
+
+// newMember describes the next member. The members of all groups are spread round-robin over the generators, and the
+// replacement of a slow member is slow too.
+func (g *consumerGroup) newMember(together int) *member {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	position := g.started
+	for _, earlier := range g.layout.Plan.Consumers[:g.index] {
+		position += earlier.Members
+	}
+	m := &member{name: g.layout.MemberName(g.spec, g.started), host: g.generators[position%len(g.generators)]}
+	m.Group, m.Number, m.Slowdown, m.Together = g.index, g.started, 1, together
+	g.started++
+	if g.slow < g.spec.Slow.Members {
+		g.slow++
+		m.Slowdown = g.spec.Slow.Factor
+	}
+	return m
+}
+
+func (g *consumerGroup) remove(m *member) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.members = slices.DeleteFunc(g.members, func(o *member) bool { return o == m })
+	if m.Slowdown > 1 {
+		g.slow--
+	}
+}
+
+// leave closes a member, which commits its offsets. A generator that has stopped closes its members itself.
+func (g *consumerGroup) leave(m *member) error {
+	g.remove(m)
+	if err := m.host.Leave(context.Background(), m.MemberID); !errors.Is(err, generator.ErrStopped) {
+		return m.host.blame(err)
+	}
+	return nil
+}
+
+// awaitReady waits until members own their queues. The returned error includes the errors that clients had during
+// the wait.
+func (g *consumerGroup) awaitReady(ctx context.Context, members []*member) error {
+	began := g.clock.Now()
+	err := g.generators.each(func(host *link) error {
+		var own []generator.MemberID
+		for _, m := range members {
+			if m.host == host {
+				own = append(own, m.MemberID)
+			}
+		}
+		if len(own) == 0 {
+			return nil
+		}
+		return host.AwaitReady(ctx, own)
+	})
+	if err != nil && ctx.Err() == nil {
+		for _, k := range accounting.ClientErrors(&g.collector.errors, g.protocol) {
+			if k.Until.After(began) {
+				err = i18n.Errorf("%w; %s", err, k.Note())
+			}
+		}
+	}
+	return err
+}
+
+// replace calls replaceOldest, and then waits until the new member owns its queues.
+func (g *consumerGroup) replace(ctx context.Context, d time.Duration) (i18n.Message, error) {
+	text, joined, err := g.replaceOldest(ctx, d)
+	return g.awaitJoined(ctx, text, joined, err)
+}
+
+// replaceOldest closes the oldest member and starts another after d. joined is nil if the group was resized
+// meanwhile and needs no replacement.
+func (g *consumerGroup) replaceOldest(ctx context.Context, d time.Duration) (text i18n.Message, joined []*member, err error) {
+	m, left := g.removeOldest()
+	if m == nil {
+		return i18n.Coded("churn.empty", "there was no member to leave"), nil, nil
+	}
+	if !g.clock.WaitUntil(g.clock.Elapsed() + d) {
+		return i18n.Coded("churn.runEnded", "%s left; the run ended before another member joined", m.name), nil, nil
+	}
+	g.changing.Lock()
+	defer g.changing.Unlock()
+	if g.size() >= g.want {
+		return i18n.Coded("churn.resized", "%s left; no replacement was needed, because the group was resized", m.name), nil, nil
+	}
+	g.announceSize(g.size() + 1)
+	n, err := g.joinWithRetry(ctx)
+	if err != nil {
+		return i18n.Coded("churn.left", "%s left", m.name), nil, err
+	}
+	return i18n.Coded("churn.replaced", "%s left, and %s joined %s later", m.name, n.name, d).
+		And(g.describeCommitFailure(m, left)), []*member{n}, nil
+}
+
+// removeOldest closes and returns the oldest member, or nil if the group is empty. After an error the member is
+// removed too, but may not have committed.
+func (g *consumerGroup) removeOldest() (m *member, err error) {
+	g.changing.Lock()
+	defer g.changing.Unlock()
+	g.mu.Lock()
+	if len(g.members) > 0 {
+		m = g.members[0]
+	}
+	g.mu.Unlock()
+	if m == nil {
+		return nil, nil
+	}
+	g.announceSize(g.size() - 1)
+	return m, g.leave(m)
+}

@@ -1,0 +1,36 @@
+package accounting
+
+import (
+	"cmp"
+	"strings"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/load/internal/recorder"
+)
+
+// ClientErrors returns the errors of all clients by request and response code; see recorder.ByRequest.
+func ClientErrors(all *recorder.Errors, p driver.Protocol) (kinds []judge.ClientError) {
+	for _, n := range recorder.GroupErrors(all.Totals(), recorder.ByRequest) {
+		k := judge.ClientError{Op: n.Op, Count: n.Count, Since: n.Since, Last: n.Last, Until: n.Last.Add(recorder.ErrorGap)}
+		if k.Reason = DescribeError("", n.Text); n.Code != 0 {
+			k.Reason, k.Permanent = DescribeError(recorder.CodeName(p, n.Code), n.Text), !p.IsTransient(n.Code)
+		}
+		kinds = append(kinds, k)
+	}
+	return kinds
+}
+
+// DescribeError joins an outcome or the name of a code, and a remark. Either may be empty. Both are passed as
+// i18n terms, so the drivers' own remarks are translated, and the remarks of brokers and libraries stay
+// unchanged.
+func DescribeError(outcome, remark string) i18n.Message {
+	if rest, ok := strings.CutPrefix(remark, driver.Unsent.String()+": "); ok {
+		outcome, remark = cmp.Or(outcome, driver.Unsent.String()), rest
+	}
+	if outcome == "" || remark == "" {
+		return i18n.Term(outcome + remark)
+	}
+	return i18n.Sprintf("%s: %s", i18n.Term(outcome), i18n.Term(remark))
+}

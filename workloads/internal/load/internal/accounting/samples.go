@@ -1,0 +1,40 @@
+package accounting
+
+import (
+	"rmqbench/results"
+	"rmqbench/workloads/internal/load/internal/observation"
+	"rmqbench/workloads/internal/load/internal/recorder"
+)
+
+// maxDeliverySamples keeps a line of the timeline below the length that readers accept. The samples of further members are
+// left out of that interval.
+const maxDeliverySamples = 8000
+
+// evidence has the generators' part of the next results.Samples.
+type evidence struct {
+	connections map[string]results.Connections
+	deliveries  []results.DeliverySample
+	windows     []results.SendWindow
+}
+
+func (e *evidence) add(r *observation.Report) {
+	if e.connections == nil {
+		e.connections = map[string]results.Connections{}
+	}
+	for address, c := range r.Connections {
+		e.connections[address] = e.connections[address].Plus(c)
+	}
+	e.windows = append(e.windows, r.SendWindows...)
+	e.deliveries = append(e.deliveries, r.Deliveries[:min(len(r.Deliveries), maxDeliverySamples-len(e.deliveries))]...)
+}
+
+// addSamples moves the evidence of the current interval into s.
+func (a *Aggregator) addSamples(s *results.Samples) {
+	s.Connections, s.Deliveries, s.Lateness = a.evidence.connections, a.evidence.deliveries, map[string]int64{}
+	s.SendWindows, a.evidence = a.evidence.windows, evidence{}
+	for broker, m := range a.brokers {
+		if h := &m.interval.Hist; broker != "" && h[recorder.SendLatency].Count() > 0 {
+			s.Lateness[broker] = max(0, int64(h[recorder.SendLatency].Latency(0).Mean-h[recorder.SendService].Latency(0).Mean))
+		}
+	}
+}

@@ -1,0 +1,176 @@
+package accounting
+
+import (
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/internal/recorder"
+)
+
+// minWindow bounds how often tallies are collected.
+const minWindow = 10 * time.Millisecond
+
+// window divides the messages of a threshold into consecutive windows of a fixed length. A window holds the messages that
+// completed within it, even if they were due earlier. The first window begins with the threshold's phase, or else after
+// the warm-up. The last window also takes all results after the phase's end, because a separate window for these results
+// would hold only slow and failed messages. Counts and rates include messages of earlier phases, and are evaluated only
+// in windows that end within the phase. A threshold without `per` has a single window that never ends.
+type window struct {
+	workloads.Threshold
+	streams     []bool
+	phases      []bool
+	first, last int            // of the phases; last is exclusive
+	from, to    time.Duration  // when these phases begin and end
+	began       time.Duration  // start of the current window
+	next        time.Duration  // end of the current window
+	tally       recorder.Tally // of the current window
+}
+
+// newWindows makes a window for each threshold of the plan. The element is nil for a threshold that is judged only at the
+// end, or by the ledger.
+func (a *Aggregator) newWindows() []*window {
+	var out []*window
+	for _, t := range a.plan.Thresholds {
+		var w *window
+		if (t.Window > 0 || t.AbortOnFail || judge.HasRunningValue(t)) && t.Op != "" {
+			w = a.newWindow(t)
+		}
+		out = append(out, w)
+	}
+	return out
+}
+
+func (a *Aggregator) newWindow(t workloads.Threshold) *window {
+	if t.Window > 0 {
+		t.Window = max(t.Window, minWindow)
+	}
+	w := &window{
+		Threshold: t, streams: a.streamsOf(t.Op, t.Group), phases: make([]bool, len(a.timeline.Phases)), first: -1,
+	}
+	for i, p := range a.plan.Producers {
+		if t.Op == results.OpSend && t.Unit == "us" && p.Request { // the latency of a request is recorded under reply
+			w.streams[i] = false
+		}
+	}
+	for i := range a.timeline.Phases {
+		p := &a.timeline.Phases[i]
+		if w.phases[i] = t.Phase == p.Name || t.Phase == "" && !p.Warmup; !w.phases[i] {
+			continue
+		}
+		if w.first < 0 {
+			w.first = i
+		}
+		if t.Phase != "" || !p.Drain {
+			w.last = i + 1
+		}
+	}
+	w.align(a.timeline)
+	return w
+}
+
+// align moves the windows to the current times of their phases. These times change when an open-ended phase ends.
+func (w *window) align(t *layout.Timeline) {
+	if from := t.From(max(0, w.first)); from != w.from || w.next == 0 {
+		w.from, w.began, w.next = from, from, from+w.Window
+	}
+	if w.to = t.From(w.last); w.isCounted() {
+		w.to = min(w.to, t.StoppedAt())
+	}
+}
+
+func (w *window) add(phase, stream int, broker string, t *recorder.Tally) {
+	switch {
+	case !w.phases[phase] || !w.streams[stream]:
+	case w.Broker == "" || w.Broker == broker:
+		w.tally.Add(t)
+	case broker == results.Unattributed: // the generator is late for all brokers
+		late := recorder.Tally{Used: true}
+		late.Hist[recorder.Lateness] = t.Hist[recorder.Lateness]
+		w.tally.Add(&late)
+	}
+}
+
+// end calls ended with the current window if the window is over at the time at, or if last is set.
+func (w *window) end(at time.Duration, last bool, ended func(*judge.Window)) {
+	if w.Window == 0 || at < w.next && !last {
+		return
+	}
+	counted := w.isCounted()
+	if !counted && !last && w.next >= w.to {
+		w.next = at + w.Window
+		return
+	}
+	if at > w.began && !(counted && (last && at < w.next || w.next > w.to)) {
+		ended(w.until(at))
+	}
+	w.tally.Reset()
+	w.began = at
+	for w.next <= at {
+		w.next += w.Window
+	}
+}
+
+func (w *window) isCounted() bool { return w.Def().Has(results.Volume) }
+
+// until returns the current window up to a time of the run. The result is valid until the window changes.
+func (w *window) until(at time.Duration) *judge.Window {
+	out := &judge.Window{
+		Sum: sumOf(w.Op, &w.tally), Length: w.Window, End: min(at, w.began+w.Window),
+		Log: func(name string) *hdrhistogram.Histogram { return w.tally.Log(name).Export() },
+	}
+	out.Planned, out.Span = w.tally.Ended(), min(at, w.to)-w.began
+	if w.Metric == "count" && w.Window > 0 {
+		out.Count = out.Completed
+	}
+	return out
+}
+
+// NextWindowEnd returns when the next window ends, or latest if latest is earlier.
+func (a *Aggregator) NextWindowEnd(latest time.Duration) time.Duration {
+	for _, w := range a.windows {
+		if w != nil && w.Window > 0 {
+			w.align(a.timeline)
+			latest = min(latest, w.next)
+		}
+	}
+	return latest
+}
+
+// OpenWindow returns the current window of a threshold on an operation, or nil if the window cannot be judged yet. The
+// last window of a phase stays open for late results, so that window is returned only after the send timeout has passed.
+func (a *Aggregator) OpenWindow(threshold int) *judge.Window {
+	w := a.windows[threshold]
+	if w.Window == 0 && a.now >= w.from+judge.MinRateSpan || !w.isCounted() && a.now >= w.to+a.cfg.Layout.MaxSendTimeout() {
+		return w.until(a.now)
+	}
+	return nil
+}
+
+// sumOf returns what was measured of an operation.
+func sumOf(op string, t *recorder.Tally) *judge.Sum {
+	times, c := t.Log(op).Export(), &t.Completed
+	switch op {
+	case results.OpSend:
+		return &judge.Sum{
+			Times: times, Count: t.Outcomes[driver.Acked], Completed: c.Acked, Failed: t.Errors(), Bytes: c.Bytes,
+			Omitted: t.Negative[recorder.SendLatency],
+		}
+	case results.OpReply:
+		return &judge.Sum{
+			Times: times, Count: t.Hist[recorder.ReplyLatency].Count(), Completed: c.Acked, Failed: t.Errors(),
+			Omitted: t.Negative[recorder.ReplyLatency],
+		}
+	case results.OpReceive:
+		return &judge.Sum{
+			Times: times, Count: t.Received, Completed: c.Received, Bytes: c.ReceivedBytes,
+			Omitted: t.Negative[recorder.ReceiveLatency] + t.Untimed,
+		}
+	}
+	return &judge.Sum{Times: times, Count: t.DelayedReceived(), Completed: c.Delayed}
+}

@@ -1,0 +1,216 @@
+package failover
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/profiles/faults"
+	"rmqbench/results"
+)
+
+const (
+	// RecoveryQuietPeriod is how long a fault is watched after it is over and every client is served.
+	RecoveryQuietPeriod = 5 * time.Second
+	// inFlightMillis is how long before a fault its outage may begin, because requests were in flight.
+	inFlightMillis = 200
+)
+
+// addProbeResults fills f from the observations until now. injectedAt is when the fault took effect.
+func (s *observations) addProbeResults(f *results.Fault, injectedAt, now time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unprobed {
+		return
+	}
+
+	publishedAt := s.nextFault // a gap that began before this time is the first effect of the fault
+	if s.published.seen {
+		publishedAt = s.published.at
+	}
+	producers, unserved := s.newProducers.mainGap(now, publishedAt)
+	consumers, _ := s.newConsumers.mainGap(now, publishedAt)
+	s.addSteps(f, producers, consumers, unserved, injectedAt)
+
+	f.Gap[results.GapServer] = wholeMillis(producers.length())
+	if s.readable > 0 {
+		f.Gap[results.GapRead] = wholeMillis(consumers.length())
+	}
+	if producers.open {
+		f.Open = append(f.Open, results.GapServer)
+	}
+	if consumers.open {
+		f.Open = append(f.Open, results.GapRead)
+	}
+	if unserved {
+		f.AddNotes(i18n.Coded("fault.notRecovered", "a new client was still not served when observation of the fault ended"))
+	}
+}
+
+func (s *observations) addSteps(f *results.Fault, producers, consumers interval, unserved bool, injectedAt time.Duration) {
+	add := func(seen bool, name string, at, since time.Duration, source, detail string) {
+		if seen {
+			f.Steps = append(f.Steps, results.FaultStep{
+				Name: name, AfterMicros: (at - injectedAt).Microseconds(),
+				UncertainMicros: max(0, at-since).Microseconds(), Source: source, Detail: detail,
+			})
+		}
+	}
+
+	waited := producers.length() > 0
+	add(waited, results.StepSilent, producers.begin(), producers.begin()-probeInterval, "new client", "")
+	for _, m := range []struct {
+		name, source string
+		transition
+	}{
+		{results.StepLed, "controllers", s.leaderChanged},
+		{results.StepDetected, "controller", s.detected}, {results.StepElected, "controller", s.elected},
+		{results.StepSwitched, "new client", s.switched}, {results.StepPublished, "name server", s.published},
+	} {
+		add(m.seen, m.name, m.at, m.notBefore, cmp.Or(m.transition.source, m.source), m.detail)
+	}
+	add(waited && !unserved, results.StepServed, producers.to, producers.called-probeInterval, "new client", "")
+
+	isReadable := consumers.length() > 0 && !consumers.open
+	add(isReadable, results.StepReadable, consumers.to, consumers.to-probeInterval, "new consumer", "")
+}
+
+// MayHaveBegun reports whether an outage began while an injected fault was in effect, or shortly afterwards.
+func MayHaveBegun(f *results.Fault, o *results.Outage) bool {
+	if f.Action == results.Died || f.AtMillis > o.AtMillis+inFlightMillis || f.AtMillis >= o.EndMillis() {
+		return false
+	}
+
+	staysDown := f.ForMillis == 0 && f.Broker == o.Broker && slices.Contains(f.Open, results.GapServer)
+	return staysDown || o.AtMillis <= f.AtMillis+f.ForMillis+RecoveryQuietPeriod.Milliseconds()
+}
+
+// Attribute gives each outage of a run the fault that began it, and each injected fault the durations and the steps of its
+// outages. The faults must be in the order of time.
+func Attribute(run *results.Run) {
+	for k := range run.Outages {
+		o := &run.Outages[k]
+		o.Fault = findCause(run.Faults, o)
+		if f := run.FaultOf(*o); f != nil && !f.Unread && o.Clients == results.Producers {
+			o.Missing = new(f.MissingCount)
+		}
+	}
+
+	for i := range run.Faults {
+		f := &run.Faults[i]
+		if f.Action == results.Died {
+			continue
+		}
+
+		if o := addGap(run, f, results.Producers, results.GapClient); o != nil {
+			addProducerSteps(f, o)
+		}
+		if o := addGap(run, f, results.Consumers, results.GapConsume); o != nil && !o.Open {
+			addClientStep(f, results.StepConsumed, o.EndMillis(), o)
+		}
+
+		beganEarlier := func(o results.Outage) bool {
+			return o.AtMillis < f.AtMillis && f.AtMillis < o.EndMillis() && run.FaultOf(o) != f && !hitsOtherBroker(f, &o)
+		}
+		if slices.ContainsFunc(run.Outages, beganEarlier) {
+			f.AddNotes(i18n.Coded("fault.overlap",
+				"clients were already not being served when the fault was injected: leave more time between faults"))
+		}
+	}
+}
+
+// findCause returns the index of the last fault that may have begun an outage, or nil. A fault of another broker is the
+// cause only if there is no other.
+func findCause(all []results.Fault, o *results.Outage) (cause *int) {
+	for i := range all {
+		if !MayHaveBegun(&all[i], o) {
+			continue
+		}
+		if cause == nil || !hitsOtherBroker(&all[i], o) || hitsOtherBroker(&all[*cause], o) {
+			cause = &i
+		}
+	}
+	return cause
+}
+
+func hitsOtherBroker(f *results.Fault, o *results.Outage) bool {
+	isReplica := f.Role == faults.Master || f.Role == faults.Slave
+	return isReplica && f.Broker != o.Broker && o.Broker != results.Unattributed
+}
+
+// addGap sets a gap of a fault to the length of its worst outage for some clients, and returns that outage or nil.
+func addGap(run *results.Run, f *results.Fault, clients, gap string) *results.Outage {
+	worst := run.WorstOutage(func(o results.Outage) bool { return o.Clients == clients && run.FaultOf(o) == f })
+	if worst == nil {
+		if _, measured := run.OutageTotals[clients]; measured {
+			f.Gap[gap] = 0
+		}
+		return nil
+	}
+
+	f.Gap[gap] = worst.Millis
+	if worst.Open {
+		f.Open = append(f.Open, gap)
+	}
+	return worst
+}
+
+func addClientStep(f *results.Fault, name string, atMillis int64, o *results.Outage) {
+	f.Steps = append(f.Steps, results.FaultStep{
+		Name: name, AfterMicros: 1000 * (atMillis - f.AtMillis), UncertainMicros: 1000 * o.ResolutionMillis, Source: "clients",
+	})
+}
+
+// addProducerSteps adds the steps of the workload's producers and, if the cluster was probed, the parts of their outage.
+func addProducerSteps(f *results.Fault, o *results.Outage) {
+	if f.Probed() {
+		addParts(f, o)
+	} else {
+		addClientStep(f, results.StepSilent, o.AtMillis, o)
+	}
+
+	if o.Open {
+		return
+	}
+	if f.Probed() {
+		addClientStep(f, results.StepLearned, o.ResumedMillis, o)
+	}
+	addClientStep(f, results.StepAcknowledged, o.EndMillis(), o)
+}
+
+// addParts divides an outage among the steps. Each step is assigned the time since the previous step, so the parts add up
+// to the outage, and each moment counts for the first step that had not happened yet.
+func addParts(f *results.Fault, o *results.Outage) {
+	at, end := o.AtMillis, o.EndMillis()
+	millisOf := func(micros int64) int64 { return f.AtMillis + wholeMillis(time.Duration(micros)*time.Microsecond) }
+	addPart := func(part string, until int64) {
+		next := max(at, min(until, end))
+		f.Gap[part], at = next-at, next
+	}
+
+	for i, name := range []string{results.StepDetected, results.StepElected, results.StepSwitched, results.StepPublished} {
+		// A step after the outage did not prolong the outage.
+		if step := f.Step(name); step != nil && millisOf(step.AfterMicros-step.UncertainMicros) < end {
+			addPart(results.GapParts[i], millisOf(step.AfterMicros))
+		}
+	}
+
+	// A client that is served shows that the cluster works, even if no new client has tried yet.
+	if silent := f.Step(results.StepSilent); silent != nil && millisOf(silent.AfterMicros) < end {
+		connected := end
+		if served := f.Step(results.StepServed); served != nil {
+			connected = millisOf(served.AfterMicros)
+		}
+		addPart(results.GapConnect, connected)
+	}
+
+	if o.Open {
+		addPart(results.GapLearn, end)
+	} else {
+		addPart(results.GapLearn, o.ResumedMillis)
+	}
+	addPart(results.GapAcknowledge, end)
+}
+
+func wholeMillis(d time.Duration) int64 { return d.Round(time.Millisecond).Milliseconds() }

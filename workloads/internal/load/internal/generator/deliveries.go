@@ -1,0 +1,118 @@
+package generator
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"rmqbench/results"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/internal/outage"
+	"rmqbench/workloads/internal/payload"
+)
+
+const (
+	deliveryReportInterval = 10 * time.Second
+	// maxQueuesApart bounds the queues of a member that get separate samples.
+	maxQueuesApart = 64
+	// waitingStride selects the messages whose waiting time is measured, which takes an extra clock reading. It is prime,
+	// so that the selection does not align with batches.
+	waitingStride = 7
+)
+
+// deliveryLog sums up where the messages of one member spent their time. It allocates only for a queue's first message
+// after a report.
+type deliveryLog struct {
+	group    string
+	member   int
+	activity *outage.Activity
+
+	mu    sync.Mutex
+	times map[deliveryKey]*results.DeliveryTimes
+	left  bool // the member has left its group
+}
+
+type deliveryKey struct {
+	broker string
+	queue  int32
+	phase  uint8
+}
+
+// recordTimes adds a delivery that reached the handler at a time.
+func (m *member) recordTimes(r *driver.Received, id *payload.Identity, at time.Time, processing time.Duration) {
+	if r.Retry || r.Attempt > 0 || id.Due != 0 {
+		return
+	}
+	t := results.DeliveryTimes{Count: 1, Latency: (at.UnixNano() - id.Intended) / 1000, Processing: processing.Microseconds()}
+	if r.Offset%waitingStride == 0 && !r.Fetched.IsZero() {
+		t.Fetched, t.Waiting = 1, max(0, time.Since(r.Fetched)-processing).Microseconds()
+	}
+	if !r.Stored.IsZero() && !m.readsTransactions { // transactional messages are stored again when they are committed
+		t.Stored, t.UntilStored = 1, (r.Stored.UnixNano()-id.Intended)/1000
+		t.MinUntilStored = t.UntilStored
+	}
+	key, l := deliveryKey{r.Broker, r.Queue, id.Phase}, m.deliveries
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	sum := l.times[key]
+	if sum == nil && (len(l.times) >= maxQueuesApart || m.topics.Count > 0) {
+		key.queue = -1
+		sum = l.times[key]
+	}
+	if sum == nil {
+		key.broker, sum = strings.Clone(key.broker), new(results.DeliveryTimes)
+		l.times[key] = sum
+	}
+	sum.Add(t)
+}
+
+func (l *deliveryLog) close() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.left = true
+}
+
+// deliveryLogs holds the logs of a generator's members. A log is kept until its member has left and the log has been
+// reported.
+type deliveryLogs struct {
+	mu   sync.Mutex
+	logs []*deliveryLog
+}
+
+func (d *deliveryLogs) open(group string, member int, activity *outage.Activity) *deliveryLog {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	l := &deliveryLog{group: group, member: member, activity: activity, times: map[deliveryKey]*results.DeliveryTimes{}}
+	d.logs = append(d.logs, l)
+	return l
+}
+
+// takeMarks appends the marks of all members' activity to out.
+func (d *deliveryLogs) takeMarks(out []outage.Mark, now time.Duration) []outage.Mark {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	for _, l := range d.logs {
+		out = l.activity.Take(out, now)
+	}
+	return outage.Merge(out)
+}
+
+// take empties all logs.
+func (d *deliveryLogs) take(phaseName func(int) string) (all []results.DeliverySample) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.logs = slices.DeleteFunc(d.logs, func(l *deliveryLog) bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		for key, t := range l.times {
+			all = append(all, results.DeliverySample{
+				Phase: phaseName(int(key.phase)), Group: l.group, Member: l.member, Broker: key.broker, Queue: key.queue, DeliveryTimes: *t,
+			})
+		}
+		clear(l.times)
+		return l.left
+	})
+	return all
+}

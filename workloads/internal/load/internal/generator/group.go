@@ -1,0 +1,196 @@
+package generator
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/random"
+)
+
+const (
+	readyTimeout     = 30 * time.Second
+	slowReadyTimeout = 2 * time.Minute        // an orderly consumer may keep the lock of a reassigned queue for a minute
+	processingGrace  = 100 * time.Millisecond // before a closing consumer's processing is cancelled
+
+	// backlogIdle is how long consumers must have received nothing for their backlog to count as consumed.
+	backlogIdle         = time.Second
+	backlogTimeout      = 2 * time.Minute
+	backlogPollInterval = 20 * time.Millisecond
+)
+
+// group has the members of a consumer group that run in this generator.
+type group struct {
+	Group
+	layout      *layout.Layout
+	clock       *clock.Run
+	observer    *observer
+	setupBegan  time.Time // for this field and the next, see Preparation
+	earlierRuns []uint64
+
+	index  int // in the plan
+	spec   *workloads.Consumer
+	topics *layout.TopicSet
+	tags   []string // the tags that the plan subscribes the group to; nil for all tags
+
+	processes         bool // the group's handlers simulate processing time
+	readsTransactions bool
+
+	pausedUntil atomic.Int64 // a time of the run; 0 before the first pause event
+	oldReceived atomic.Int64 // deliveries of messages that were stored before the run
+
+	mu      sync.Mutex
+	members map[int]*member // by number
+}
+
+func newGroup(index int, p Preparation, l *layout.Layout, c *clock.Run, o *observer) *group {
+	spec := &l.Plan.Consumers[index]
+	return &group{
+		Group: p.Groups[index], layout: l, clock: c, observer: o, setupBegan: p.SetupBegan, earlierRuns: p.EarlierRuns,
+		index: index, spec: spec, topics: l.Topics[spec.Topic], tags: workloads.SelectedTags(spec.Tags), members: map[int]*member{},
+		processes: spec.Processing.Mean() > 0,
+		readsTransactions: slices.ContainsFunc(l.Plan.Producers, func(p workloads.Producer) bool {
+			return p.Topic == spec.Topic && p.Transaction.Enabled()
+		}),
+	}
+}
+
+func (g *group) join(ctx context.Context, d driver.Driver, request Member) (err error) {
+	m := newMember(g, request)
+	cfg := g.layout.ConsumerConfig(g.spec, g.Guarded)
+	cfg.Instance, cfg.Handle, cfg.Together = m.name, m.handle, request.Together
+	cfg.Stagger = random.Stagger(g.index*g.spec.Members + request.Number)
+	if g.Guarded {
+		cfg.Handle = m.handleGuarded
+	}
+	if g.spec.Reply.Kind != "" {
+		cfg.Reply = m.reply
+	}
+	if m.consumer, err = d.NewConsumer(ctx, cfg); err != nil {
+		m.deliveries.close()
+		return g.observer.errors.explainStartError(err, g.clock.Now())
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.members[request.Number] = m
+	return nil
+}
+
+func (g *group) currentMembers() map[int]*member {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return maps.Clone(g.members)
+}
+
+// awaitReady waits until a member owns its queues. During the load a broker may be down, and clients then take up to a
+// minute to find the new master.
+func (g *group) awaitReady(ctx context.Context, number int, since time.Time) error {
+	m, limit := g.currentMembers()[number], g.layout.ScaleTimeout(readyTimeout)
+	if m == nil {
+		return nil
+	}
+	if g.spec.Mode == workloads.Orderly || g.clock.HasStart() {
+		limit = max(limit, slowReadyTimeout)
+	}
+	select {
+	case <-m.consumer.Ready():
+	case <-m.leaving:
+	case <-time.After(limit - time.Since(since)):
+		return i18n.Errorf("consumer %s was assigned no queues within %s: "+
+			"is the broker reachable under the address it registered?", m.name, limit)
+	case <-ctx.Done():
+		return i18n.Errorf("waiting for consumers: %w", context.Cause(ctx))
+	}
+	return nil
+}
+
+// awaitBacklog waits until the members have consumed the messages that were stored before the run, so that the run's
+// messages do not queue behind them. Filters and other members hide some of the backlog, and the backlog's size may be
+// unknown, so the wait also ends when no more old messages arrive.
+func (g *group) awaitBacklog(ctx context.Context) error {
+	began, copies := time.Now(), int64(len(g.currentMembers()))
+	if !g.spec.Broadcast {
+		copies = min(1, copies)
+	}
+	for seen, progress := int64(0), began; seen < g.Backlog*copies || g.Backlog < 0; {
+		if !clock.Sleep(backlogPollInterval, ctx.Done()) {
+			return context.Cause(ctx)
+		}
+		if n := g.oldReceived.Load(); n > seen {
+			seen, progress = n, time.Now()
+		}
+		switch {
+		case time.Since(progress) > backlogIdle:
+			return nil
+		case time.Since(began) > backlogTimeout:
+			return i18n.Errorf("consumer group %s has not consumed its backlog within %s, only %d messages: "+
+				"run again, or use a new group with `from: last`", g.layout.Name(g.spec.Name), backlogTimeout, seen)
+		}
+	}
+	return nil
+}
+
+func (g *group) pauseUntil(at time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.pausedUntil.Store(max(g.pausedUntil.Load(), int64(at)))
+}
+
+// remainingPause returns how much longer the group is paused, by an event or by its regular pauses. In a run without
+// producers the group is also paused until the load begins, so that its backlog is measured.
+func (g *group) remainingPause() time.Duration {
+	if g.layout.Plan.ConsumesOnly() && !g.clock.HasStart() {
+		return backlogPollInterval
+	}
+	if g.layout.Plan.ConsumesOnly() && g.clock.Elapsed() < 0 {
+		return -g.clock.Elapsed()
+	}
+	until := time.Duration(g.pausedUntil.Load())
+	if until == 0 && g.spec.Pause.Period <= 0 || !g.clock.HasStart() {
+		return 0
+	}
+	now := max(0, g.clock.Elapsed())
+	return max(until, g.clock.PauseEnd(g.index, now)) - now
+}
+
+// leave closes a member, which commits its offsets.
+func (g *group) leave(number int) error {
+	g.mu.Lock()
+	m := g.members[number]
+	delete(g.members, number)
+	g.mu.Unlock()
+	if m == nil {
+		return nil
+	}
+	defer m.deliveries.close()
+	ctx, cancel := context.WithTimeout(context.Background(), g.layout.ScaleTimeout(CloseTimeout))
+	defer cancel()
+	hurry := time.AfterFunc(processingGrace, m.cancelProcessing)
+	defer hurry.Stop()
+	defer m.cancelProcessing() // also ends any wait for the member's queues
+	if err := m.consumer.Close(ctx); err != nil {
+		return i18n.Errorf("closing consumer %s: %w", m.name, err)
+	}
+	return nil
+}
+
+func (g *group) close(log *slog.Logger) {
+	var closing sync.WaitGroup
+	for number, m := range g.currentMembers() {
+		closing.Go(func() {
+			if err := g.leave(number); err != nil {
+				log.Warn("closing a consumer", "name", m.name, "error", err)
+			}
+		})
+	}
+	closing.Wait()
+}

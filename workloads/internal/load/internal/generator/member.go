@@ -1,0 +1,170 @@
+package generator
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/observation"
+	"rmqbench/workloads/internal/load/internal/outage"
+	"rmqbench/workloads/internal/payload"
+	"rmqbench/workloads/internal/random"
+)
+
+var errPlannedFailure = i18n.Errorf("simulated handler failure")
+
+// member is one consumer of a group.
+type member struct {
+	*group
+	subscriber  int // index in the journal
+	name        string
+	slowdown    float64 // factor for the member's processing time
+	workers     chan *worker
+	consumer    driver.Consumer
+	leaving     chan struct{} // closed when processing must end at once
+	leavingOnce sync.Once
+	deliveries  *deliveryLog
+	replies     *random.Sampler
+	replyMu     sync.Mutex
+}
+
+func newMember(g *group, request Member) *member {
+	c, n, threads := g.spec, request.Number, max(1, g.spec.Threads)
+	m := &member{
+		group: g, subscriber: g.observer.journal.SubscriberOf(g.index, n), name: g.layout.MemberName(c, n),
+		slowdown: request.Slowdown, workers: make(chan *worker, threads), leaving: make(chan struct{}),
+	}
+	m.deliveries = g.observer.deliveries.open(c.Name, n, outage.NewActivity(m.subscriber, threads))
+	if c.Reply.Kind != "" {
+		seed := random.NewStream(g.layout.Plan.Seed, random.PurposeReplies, uint64(g.index), uint64(n))
+		m.replies = random.NewSampler(c.Reply, uint64(seed))
+	}
+	for t := range threads {
+		seed := uint64(random.NewStream(g.layout.Plan.Seed, random.PurposeProcessing, uint64(g.index), uint64(n), uint64(t)))
+		w := &worker{sampler: random.NewSampler(c.Processing, seed), timer: time.NewTimer(time.Hour)}
+		w.timer.Stop()
+		m.workers <- w
+	}
+	return m
+}
+
+func (m *member) cancelProcessing() { m.leavingOnce.Do(func() { close(m.leaving) }) }
+
+// handle records a delivery and simulates its processing. It returns an error if the plan makes this message fail.
+func (m *member) handle(r *driver.Received) error {
+	for d := m.remainingPause(); d > 0 && clock.Sleep(d, m.leaving); {
+		d = m.remainingPause()
+	}
+	now := m.clock.Timestamp()
+	m.deliveries.activity.AddDelivery(r.Broker, r.Queue, m.timeOfRun(now))
+	id, own, failed := m.recordDelivery(r, now)
+	if !own { // a foreign message is not processed, so that it delays no message of the run
+		if r.Stored.Before(m.setupBegan) {
+			m.oldReceived.Add(1)
+		}
+		return nil
+	}
+	var processing time.Duration
+	if m.processes {
+		w := <-m.workers
+		began := m.timeOfRun(m.clock.Timestamp())
+		m.deliveries.activity.AddWork(r.Broker, 1, began)
+		processing = w.work(m.slowdown, m.leaving)
+		m.deliveries.activity.AddWork(r.Broker, -1, began+processing)
+		m.workers <- w
+	}
+	if !m.layout.Plan.ConsumesOnly() {
+		m.recordTimes(r, &id, now, processing)
+	}
+	if failed && m.spec.Mode == workloads.Orderly && r.Attempt < m.spec.MaxReconsume {
+		m.deliveries.activity.AddRetry(r.Broker, r.Queue, m.timeOfRun(now))
+	}
+	if failed {
+		return errPlannedFailure
+	}
+	return nil
+}
+
+// timeOfRun converts a timestamp. It returns 0 before the load begins.
+func (m *member) timeOfRun(at time.Time) time.Duration {
+	if !m.clock.HasStart() {
+		return 0
+	}
+	return max(0, time.Duration(at.UnixNano()-m.clock.Start.UnixNano()))
+}
+
+// recordDelivery writes a delivery to the journal. failed reports whether the plan says that the handler fails on
+// this message.
+func (m *member) recordDelivery(r *driver.Received, now time.Time) (id payload.Identity, own, failed bool) {
+	o, inJournal := m.observer, r
+	if m.topics.Count > 0 {
+		renumbered := *r
+		renumbered.Queue, inJournal = m.topics.QueueOf(r), &renumbered
+	}
+	id, own = o.journal.RecordDelivery(m.subscriber, inJournal, now.UnixNano())
+	if !own {
+		return id, false, false
+	}
+	if failed = m.spec.Fail.Share > 0 && payload.ShouldFail(m.spec.Fail, m.layout.Plan.Seed, m.index, id, r.Attempt); failed {
+		o.journal.RecordHandlerFailure(m.subscriber, id, now.UnixNano())
+	}
+	return id, true, failed
+}
+
+// handleGuarded is the handler of the members of a guarded group. It declines foreign messages, applies the group's
+// tags, and passes the remaining messages to handle.
+func (m *member) handleGuarded(r *driver.Received) error {
+	switch own, foreign := m.layout.Classify(r, m.earlierRuns); {
+	case foreign:
+		m.recordDelivery(r, m.clock.Timestamp())
+		m.observer.declined.CompareAndSwap(nil, &observation.Declined{Group: m.index})
+		<-m.leaving // a blocked handler keeps the client from fetching more
+		return driver.ErrDeclined
+	case own && m.tags != nil && !slices.Contains(m.tags, r.Tag):
+		if _, err := m.layout.Identify(r); err == nil { // otherwise it may have been sent with one of the group's tags
+			return nil
+		}
+	}
+	return m.handle(r)
+}
+
+// reply returns the body of the reply to a request, or nil for a request that this run did not send.
+func (m *member) reply(r *driver.Received) []byte {
+	if _, own := payload.SentBy(m.layout.Run, r); !own {
+		return nil
+	}
+	m.replyMu.Lock()
+	defer m.replyMu.Unlock()
+	return make([]byte, int(m.replies.Next()))
+}
+
+// worker simulates processing by sleeping. Each sleep is shortened by the overshoot of the previous sleep, which
+// keeps the mean processing time correct.
+type worker struct {
+	sampler   *random.Sampler
+	timer     *time.Timer
+	overslept time.Duration
+}
+
+// work sleeps for one processing time, and returns how long it slept.
+func (w *worker) work(factor float64, leave <-chan struct{}) time.Duration {
+	d := time.Duration(w.sampler.Next() * factor * float64(time.Microsecond))
+	if d <= 0 || d <= w.overslept {
+		w.overslept -= max(0, d)
+		return 0
+	}
+	begin := time.Now()
+	w.timer.Reset(d - w.overslept)
+	select {
+	case <-w.timer.C:
+	case <-leave:
+		w.timer.Stop()
+	}
+	slept := time.Since(begin)
+	w.overslept += slept - d
+	return slept
+}

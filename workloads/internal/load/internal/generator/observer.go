@@ -1,0 +1,90 @@
+package generator
+
+import (
+	"log/slog"
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/ledger"
+	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/failover"
+	"rmqbench/workloads/internal/load/internal/observation"
+	"rmqbench/workloads/internal/load/internal/recorder"
+)
+
+// observer is where clients record what they see, from any goroutine.
+type observer struct {
+	journal  *ledger.Journal
+	recorder *recorder.Recorder
+	locator  failover.Locator
+	errors   *clientErrors
+	due      recorder.Grid[int64] // messages that came due since the last report, by phase and producer group; guarded by source.mu
+
+	deliveries deliveryLogs
+
+	lastDisconnect atomic.Int64 // for this field and the next, see observation.Report
+	declined       atomic.Pointer[observation.Declined]
+}
+
+func newObserver(cfg Config, c *clock.Run) *observer {
+	plan := cfg.Layout.Plan
+	phases, producers := len(c.Phases), len(plan.Producers)
+	o := &observer{
+		recorder: recorder.New(4*runtime.NumCPU(), phases, producers, producers+len(plan.Consumers)),
+		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
+		due:      recorder.NewGrid[int64](phases, producers),
+	}
+	journal := cfg.Layout.LedgerConfig()
+	journal.OnExpected = o.recorder.RecordExpected
+	o.journal = ledger.NewJournal(journal)
+	if reporter, ok := cfg.Driver.(driver.ErrorReporter); ok {
+		failures := o.errors // the driver may outlive the run, and must not retain the observer
+		reporter.ReportErrors(func(err driver.ClientError) { failures.add(err, c.Now()) })
+	}
+	return o
+}
+
+// clientErrors counts failed sends, and the errors that clients retry or skip. If retried errors were not counted, a
+// consumer whose pulls are all rejected would look like a slow consumer.
+type clientErrors struct {
+	recorder.Errors
+	log      *slog.Logger
+	protocol driver.Protocol
+	closing  atomic.Bool // see recorder.ErrorKey.Closing
+	shortage shortage
+}
+
+// add counts a failed request other than a send.
+func (c *clientErrors) add(err driver.ClientError, now time.Time) {
+	if err.Code == 0 { // with a code, the text is about the broker's machine
+		c.shortage.record(findShortage(err.Text), now)
+	}
+
+	if !c.closing.Load() {
+		c.warn(c.Add(recorder.ErrorKey{Op: err.Op, Code: err.Code}, err.Text, 0, now))
+	}
+}
+
+// addSend counts a failed attempt to send a number of messages, and returns the total for warn.
+func (c *clientErrors) addSend(op driver.Op, r driver.Result, messages int, now time.Time) recorder.ErrorCount {
+	if r.Code == 0 {
+		c.shortage.record(findShortage(r.Remark), now)
+	}
+
+	key, rejected := recorder.ErrorKey{Op: op, Code: r.Code, Closing: c.closing.Load()}, 0
+	if r.Code != 0 {
+		key.Kind, rejected = c.protocol.RejectionKind(r.Code, r.Remark), messages
+	} else if op == driver.OpSend {
+		key.Outcome = r.Outcome
+	}
+	return c.Add(key, r.Remark, int64(rejected), now)
+}
+
+// warn logs the first error of a series. It may block.
+func (c *clientErrors) warn(k recorder.ErrorCount) {
+	if _, notable := recorder.ByRequest(k); notable && k.Since.Equal(k.Last) {
+		c.log.Warn("client request failed", "request", k.Op, "code", k.Code, "error", k.Text)
+	}
+}

@@ -1,0 +1,173 @@
+package generator
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/internal/recorder"
+	"rmqbench/workloads/internal/payload"
+	"rmqbench/workloads/internal/random"
+)
+
+// producerInstance is one producer of a source, with its own connection.
+type producerInstance struct {
+	*source
+	name       string
+	number     int // over all producer groups, and over all shards
+	pool       *messagePool
+	lane       recorder.Lane
+	producer   driver.Producer
+	buffered   driver.BufferedProducer // nil if the driver cannot send several messages together
+	needsFlush bool                    // the instance is in pacer.unflushed; used only by the pacer
+	sequence   int64                   // of the next message; guarded by source.mu
+	nextTopic  int                     // index of the topic of the next send; guarded by source.mu
+
+	_        [64]byte   // padding, because results are handled on other CPUs
+	resultMu sync.Mutex // is held while a result is recorded; see reporter.cut
+}
+
+// startInstance connects instance n of a producer group, counted over all shards.
+func startInstance(ctx context.Context, d driver.Driver, s *source, number, n int) (_ *producerInstance, err error) {
+	p := s.spec
+	i := &producerInstance{
+		source: s, name: fmt.Sprintf("%s-%d%s", p.Name, n, s.layout.RunMark()), number: number,
+		pool: &messagePool{uncreated: max(1, p.MaxInFlight)}, lane: s.observer.recorder.Lane(number, s.group),
+		nextTopic: n * s.topics.Count / (max(1, p.Count) * s.shard.of), // together, the instances cover the topics evenly
+	}
+	levels := slices.Clone(s.layout.DelayLevels) // drivers convert the levels into times, which must be in the target's clock
+	for k := range levels {
+		levels[k] += i.timerSkew
+	}
+	i.producer, err = d.NewProducer(ctx, driver.ProducerConfig{
+		Group: s.layout.ProducerGroup(p), Instance: i.name, Topic: s.topics.Name, TopicCount: s.topics.Count,
+		MaxInFlight: max(1, p.MaxInFlight) + maxUsers(s.layout.Plan, p.Name),
+		Timeout:     p.Timeout, Transaction: p.Transaction.Enabled(), Request: p.Request, OneWay: p.OneWay, Done: i.handleResult,
+		Stagger: random.Stagger(number), DelayLevels: levels, Resend: i.handleResend,
+		MaxSend: p.LargestSend(), Compression: p.Compression, CompressFrom: p.CompressFrom, Batches: p.SendsBatches(),
+	})
+	if err != nil {
+		return nil, i18n.Errorf("starting producer %s: %w", i.name, s.observer.errors.explainStartError(err, s.clock.Now()))
+	}
+	i.buffered, _ = i.producer.(driver.BufferedProducer)
+	return i, nil
+}
+
+func (i *producerInstance) send(m *driver.Message) {
+	m.Called = i.clock.Timestamp()
+	i.producer.Send(m)
+}
+
+// handleResend receives the result of an attempt that the client is about to repeat, from any goroutine.
+func (i *producerInstance) handleResend(m *driver.Message, r driver.Result) {
+	now := i.clock.Timestamp()
+	i.resultMu.Lock()
+	i.observer.journal.RecordResend(m)
+	r.Remark = cmp.Or(r.Remark, r.Outcome.String())
+	failures := i.observer.errors.addSend(driver.OpRetriedSend, r, m.Messages(), now)
+	i.resultMu.Unlock()
+	i.observer.errors.warn(failures)
+}
+
+// handleResult receives the result of a send, from any goroutine.
+func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
+	if grace := i.grace.Load(); grace != nil && r.Outcome == driver.Broken && r.Code == 0 && (*grace).Err() != nil {
+		r.Outcome, r.Remark = driver.Abandoned, ""
+	}
+	at := i.clock.Elapsed()
+	now, inLedger := i.clock.Start.Add(at), r
+	inLedger.Queue = i.topics.QueueID(int(m.TopicIndex), r.Queue)
+	i.resultMu.Lock()
+	i.observer.journal.RecordResult(m, &inLedger, i.heldUntil(m, now))
+	i.lane.RecordResult(m, &r, now, i.clock.CompletionPhase(m.Phase, at))
+	if !r.Outcome.IsError() {
+		i.resultMu.Unlock()
+	} else {
+		failures := i.observer.errors.addSend(driver.OpSend, r, m.Messages(), now)
+		i.resultMu.Unlock()
+		i.observer.errors.warn(failures)
+	}
+	if r.Outcome == driver.Broken || r.Outcome == driver.Unsent {
+		i.observer.lastDisconnect.Store(now.UnixNano())
+	}
+	if r.Outcome == driver.Acked {
+		i.observer.locator.RecordAck(m, &r)
+	}
+	if i.sequencer != nil {
+		i.sequencer.release(m)
+	}
+	i.quotas[m.Phase].settle(m.Messages())
+	if w, ok := m.Token.(*sendWindow); ok {
+		defer w.release(r.Outcome, m.Intended, now) // once m is back in the pool
+	}
+	if u, ok := m.Token.(*user); ok {
+		u.outcome <- r.Outcome // never blocks: a user has one send in flight
+		return
+	}
+	i.pool.put(m)
+}
+
+// heldUntil returns the time until which the broker should hold a message back, in Unix milliseconds, or 0. The broker
+// holds a delayed message until the due time, and an undecided half message until the transaction check.
+func (i *producerInstance) heldUntil(m *driver.Message, now time.Time) int64 {
+	switch due := payload.DueTime(m, i.layout.DelayLevels); {
+	case m.DelayLevel > 0:
+		return due.UnixMilli()
+	case !due.IsZero(): // by the target's clock
+		return due.Add(-i.timerSkew).UnixMilli()
+	case m.Transaction == driver.TxUnknown:
+		return now.Add(i.layout.TransactionCheckDelay()).UnixMilli()
+	}
+	return 0
+}
+
+// messagePool bounds the messages in flight. It is LIFO, so that a reused message is still in the CPU cache and
+// only as many bodies exist as were ever needed at once.
+type messagePool struct {
+	local []*driver.Message // the pacer's own list, refilled in bulk so that the pacer rarely takes mu
+
+	mu        sync.Mutex
+	free      []*driver.Message
+	uncreated int
+}
+
+const refillSize = 32
+
+// get returns a message, or nil if all messages are in flight. Only the pacer calls get.
+func (s *messagePool) get() *driver.Message {
+	if !s.isStocked() {
+		return nil
+	}
+	m := s.local[len(s.local)-1]
+	s.local = s.local[:len(s.local)-1]
+	return m
+}
+
+func (s *messagePool) isStocked() bool { return len(s.local) > 0 || s.refill() }
+
+func (s *messagePool) refill() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n := len(s.free); n > 0 {
+		from := max(0, n-refillSize)
+		s.local, s.free = append(s.local, s.free[from:]...), s.free[:from]
+		return true
+	}
+	if s.uncreated == 0 {
+		return false
+	}
+	s.uncreated--
+	s.local = append(s.local, new(driver.Message))
+	return true
+}
+
+func (s *messagePool) put(m *driver.Message) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.free = append(s.free, m)
+}

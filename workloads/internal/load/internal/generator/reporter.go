@@ -1,0 +1,213 @@
+package generator
+
+import (
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/internal/sysmon"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/arrival"
+	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/load/internal/observation"
+	"rmqbench/workloads/internal/load/internal/outage"
+	"rmqbench/workloads/internal/load/internal/recorder"
+)
+
+// reporter empties an observer into reports, and keeps the generator's own totals.
+type reporter struct {
+	observer *observer
+	clock    *clock.Run
+	cpus     int // before the runtime was tuned
+
+	mu           sync.Mutex
+	errors       recorder.ErrorCursor
+	journalEnded bool
+	heartbeat    outage.Heartbeat
+	lastReport   time.Duration
+
+	// The following fields are set by start.
+	pacers    []*pacer
+	recording []*sync.Mutex // see cut; the pacers' locks come last, so that the pacers wait least
+	planned   []*plannedCounter
+	usage     *sysmon.SelfMonitor
+	steps     clock.Steps
+
+	tcp                sysmon.TCPMonitor
+	lastDeliveries     time.Duration
+	lastSample         time.Duration
+	lateness, measured recorder.Tally // lateness covers all phases, and measured covers the phases after the warm-up
+}
+
+func newReporter(o *observer, c *clock.Run) *reporter {
+	return &reporter{observer: o, clock: c, cpus: runtime.GOMAXPROCS(0)}
+}
+
+func (r *reporter) start(pacers []*pacer) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.pacers, r.usage, r.steps = pacers, sysmon.NewSelf(), clock.NewSteps()
+	for _, p := range pacers {
+		r.planned = append(r.planned, newPlannedCounter(p.source))
+		for _, i := range p.instances {
+			r.recording = append(r.recording, &i.resultMu)
+		}
+	}
+	for _, p := range pacers {
+		r.recording = append(r.recording, &p.mu)
+	}
+}
+
+// watchStalls keeps the heartbeat going until done is closed.
+func (r *reporter) watchStalls(done <-chan struct{}) {
+	for clock.Sleep(outage.BeatInterval, done) {
+		r.mu.Lock()
+		r.heartbeat.Beat(r.clock.Elapsed())
+		r.mu.Unlock()
+	}
+}
+
+// report returns the next report. closed says that nothing more will be observed.
+func (r *reporter) report(request observation.Request, closed bool) *observation.Report {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	o, tallies := r.observer, r.usage != nil && (request.Tallies || request.EndsInterval || closed)
+	out := r.cut(tallies, closed)
+	out.LastDisconnect, out.Declined = o.lastDisconnect.Load(), o.declined.Load()
+	if r.usage == nil {
+		return out
+	}
+	if r.clock.HasStart() {
+		r.addShortage(out)
+		marks := o.deliveries.takeMarks(o.recorder.TakeMarks(), r.clock.Elapsed())
+		r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that the stall delayed
+		out.Marks, r.heartbeat.Stalls = append(marks, r.heartbeat.Stalls...), nil
+	}
+	if tallies {
+		r.addTallies(out, min(request.At, r.clock.StoppedAt(), r.clock.LoadEnd()))
+	}
+	if request.EndsInterval {
+		r.steps.Check()
+		measured := request.At > 0 && r.clock.IsMeasured((r.lastSample+request.At)/2)
+		out.Usage = r.usage.Sample(measured)
+		r.lastSample, out.Steal = request.At, r.usage.Steal()
+		if r.clock.IsReal() {
+			out.Connections = r.tcp.Sample()
+		}
+	}
+	if closed || request.At-r.lastDeliveries >= deliveryReportInterval {
+		phases := r.clock.Phases
+		out.Deliveries, r.lastDeliveries = o.deliveries.take(func(i int) string { return phases[min(i, len(phases)-1)].Name }), request.At
+	}
+	if closed {
+		out.Final, out.SendWindows = r.final(), r.takeSendWindows()
+	}
+	return out
+}
+
+// addShortage reports that the generator lacks files or ports. That time counts as a stall of the generator, so that its
+// failures are no evidence of an outage.
+func (r *reporter) addShortage(out *observation.Report) {
+	shortage, now := &r.observer.errors.shortage, r.clock.Now()
+	if slices.ContainsFunc(out.Errors, func(c recorder.ErrorCount) bool { return c.Code == 0 }) && r.clock.IsReal() {
+		shortage.record(probeShortage(), now)
+	}
+
+	fault, isActive := shortage.describe(now)
+	elapsed := max(0, r.clock.Elapsed())
+	if isActive {
+		r.heartbeat.Stalls = append(r.heartbeat.Stalls, outage.Mark{Kind: outage.Stalled, First: r.lastReport, At: elapsed})
+	}
+	out.Fault, r.lastReport = fault, elapsed
+}
+
+// cut begins a report. With tallies, the report is a consistent cut: each arrival and each result is either in all of the
+// journal, the tallies and the errors, or in none of them. The three therefore agree even if no further report comes.
+// Only the lateness of a buffered send follows later, when the send is written. Producers are blocked during the cut, so
+// cut must do no work per message.
+func (r *reporter) cut(tallies, closed bool) *observation.Report {
+	o, out := r.observer, new(observation.Report)
+	if tallies {
+		for _, mu := range r.recording {
+			mu.Lock()
+			defer mu.Unlock()
+		}
+		o.recorder.Cut()
+		out.Scheduled = make([]int64, len(r.planned))
+		o.due.Each(func(_, group int, due *int64) {
+			out.Due, out.Scheduled[group], *due = append(out.Due, *due), out.Scheduled[group]+*due, 0
+		})
+	}
+	if !r.journalEnded {
+		out.Journal, r.journalEnded = o.journal.Take(r.clock.Timestamp().UnixNano(), closed), closed
+	}
+	out.Errors = r.errors.Next(&o.errors.Errors)
+	return out
+}
+
+func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
+	out.Tallies = r.observer.recorder.Export(func(phase int, t *recorder.Tally) {
+		own := recorder.Tally{Used: true}
+		own.Hist[recorder.Lateness], own.Outcomes = t.Hist[recorder.Lateness], t.Outcomes
+		if r.lateness.Add(&own); !r.clock.Phases[phase].Warmup {
+			r.measured.Add(&own)
+		}
+	})
+	for group, c := range r.planned {
+		if c != nil {
+			out.Scheduled[group] = c.until(until)
+		}
+	}
+}
+
+func (r *reporter) final() *observation.Final {
+	latenessOf := func(t *recorder.Tally) results.Latency { return t.Hist[recorder.Lateness].Latency(0) }
+	f := &observation.Final{Usage: r.usage.Generator(), Lateness: latenessOf(&r.measured), ClockStep: r.steps.Largest}
+	f.Usage.Lateness, f.Usage.Dropped = latenessOf(&r.lateness), r.lateness.Outcomes[driver.Dropped]
+	if r.clock.IsReal() { // the machine cannot disturb a run in virtual time
+		f.Interference = r.usage.Interference()
+	}
+	return f
+}
+
+func (r *reporter) takeSendWindows() (all []results.SendWindow) {
+	for _, p := range r.pacers {
+		for _, w := range p.windows {
+			all = append(all, w.SendWindow)
+			all[len(all)-1].CPUs = r.cpus
+		}
+	}
+	r.pacers = nil
+	return all
+}
+
+// plannedCounter counts a producer group's planned messages from its schedule, however late the pacer is.
+type plannedCounter struct {
+	schedule *arrival.Schedule
+	next     arrival.Arrival
+	more     bool // next is valid
+}
+
+// newPlannedCounter returns nil with a closed loop, or when shards divide the keys. The messages that came due then count
+// as the planned messages.
+func newPlannedCounter(s *source) *plannedCounter {
+	unscheduled := func(p workloads.Phase) bool { return layout.HasClosedLoop(&p, s.spec.Name) || p.OpenEnded() }
+	if slices.ContainsFunc(s.clock.Phases, unscheduled) || s.shard.of > 1 && s.spec.Ordered {
+		return nil
+	}
+	c := &plannedCounter{schedule: s.newSchedule()}
+	c.next, c.more = c.schedule.Next()
+	return c
+}
+
+// until returns how many messages are planned before end and were not counted yet.
+func (c *plannedCounter) until(end time.Duration) (n int64) {
+	for ; c.more && c.next.At < end; c.next, c.more = c.schedule.Next() {
+		n += int64(c.next.Messages)
+	}
+	return n
+}

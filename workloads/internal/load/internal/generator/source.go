@@ -1,0 +1,197 @@
+package generator
+
+import (
+	"context"
+	"log/slog"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/arrival"
+	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/payload"
+)
+
+// source generates the messages of one producer group and assigns them to the group's instances. Only the pacer uses
+// a source, except in closed-loop phases.
+type source struct {
+	layout    *layout.Layout
+	shard     shard
+	clock     *clock.Run
+	observer  *observer
+	quotas    []*quota      // by phase
+	timerSkew time.Duration // see Preparation
+
+	group     int
+	spec      *workloads.Producer
+	topics    *layout.TopicSet
+	batch     int // messages per send of a closed loop
+	instances []*producerInstance
+	keyed     bool       // messages of a key go to one queue
+	sequencer *sequencer // nil if keys are not kept in order
+
+	senders         sync.WaitGroup // users and the sequencer
+	sendGate        sync.RWMutex   // held by users while they call a producer
+	producersClosed chan struct{}
+	grace           atomic.Pointer[context.Context] // set by close; when the context ends, drivers close their connections
+
+	_                            [64]byte   // padding, because results are handled on other CPUs, which read the fields above
+	mu                           sync.Mutex // is held while an arrival is recorded; see reporter.cut
+	generator                    *payload.Generator
+	firstClosed, closedLoopSends int64
+}
+
+func newSource(group int, l *layout.Layout, sh shard, c *clock.Run, o *observer, quotas []*quota, timerSkew time.Duration) *source {
+	p := &l.Plan.Producers[group]
+	s := &source{
+		layout: l, shard: sh, clock: c, observer: o, quotas: quotas, timerSkew: timerSkew,
+		group: group, spec: p, topics: l.Topics[p.Topic], batch: p.FullBatch(),
+		keyed: p.Ordered && p.Keys.Kind != workloads.KeyNone && p.Keys.Kind != "", producersClosed: make(chan struct{}),
+		generator: payload.NewGenerator(l.Plan, group), firstClosed: arrival.FirstClosed(l.Plan, group),
+	}
+	if p.Ordered {
+		s.sequencer = newSequencer(max(1, p.Count)*max(1, p.MaxInFlight) + maxUsers(l.Plan, p.Name))
+	}
+	return s
+}
+
+// connect starts the instances. first is the ledger's producer number for the first instance.
+func (s *source) connect(ctx context.Context, d driver.Driver, first int) error {
+	for n := range max(1, s.spec.Count) {
+		i, err := startInstance(ctx, d, s, first+n, s.shard.globalIndex(n))
+		if err != nil {
+			return err
+		}
+		s.instances = append(s.instances, i)
+	}
+	if s.sequencer != nil {
+		send := func(m *driver.Message) { s.instances[m.Producer-first].send(m) }
+		s.senders.Go(func() { s.sequencer.run(send, s.producersClosed) })
+	}
+	return nil
+}
+
+// close closes the instances after the run has stopped, and returns when every message has its result.
+func (s *source) close(ctx context.Context, log *slog.Logger) {
+	s.sendGate.Lock()   // waits for users that are calling a producer; other users see that the run is over
+	s.sendGate.Unlock() //nolint:staticcheck // the lock is only a barrier
+	s.grace.Store(&ctx)
+	var closing sync.WaitGroup
+	for _, i := range s.instances {
+		closing.Go(func() {
+			if err := i.producer.Close(ctx); err != nil {
+				log.Warn("closing a producer", "name", i.name, "error", err)
+			}
+		})
+	}
+	closing.Wait()
+	close(s.producersClosed)
+	s.senders.Wait()
+}
+
+// newSchedule returns this generator's part of the arrivals. If keys are kept in order, it returns all arrivals: the
+// generator then picks the arrivals whose keys it owns.
+func (s *source) newSchedule() *arrival.Schedule {
+	if s.shard.of > 1 && !s.spec.Ordered {
+		return arrival.NewShardSchedule(s.layout.Plan, s.group, s.shard.index, s.shard.of)
+	}
+	return arrival.NewSchedule(s.layout.Plan, s.group)
+}
+
+// sendSchedule yields the sends of a pacer in order. arrival.Schedule and arrival.Batcher implement it.
+type sendSchedule interface {
+	Next() (arrival.Arrival, bool)
+	SkipPhase()
+}
+
+func (s *source) newSendSchedule() sendSchedule {
+	if limits := s.spec.AutoBatch; limits != nil {
+		// The users of closed loops share s.generator, and the batcher holds no lock.
+		return arrival.NewBatcher(s.newSchedule(), *limits, max(1, s.spec.Count), payload.NewGenerator(s.layout.Plan, s.group).Size)
+	}
+	return s.newSchedule()
+}
+
+// nextClosed returns the next send of a closed loop. As in the schedule, this generator sends its share of the
+// messages or, if keys are kept in order, the messages whose keys it owns.
+func (s *source) nextClosed() arrival.Arrival {
+	first := s.firstClosed
+	for {
+		s.mu.Lock()
+		n := first + s.closedLoopSends
+		s.closedLoopSends++
+		s.mu.Unlock()
+		if s.sequencer == nil {
+			n = first + (n-first)*int64(s.shard.of) + int64(s.shard.index)
+		}
+		if a := (arrival.Arrival{Number: n, Index: n * int64(s.batch), Messages: s.batch}); s.ownsMessage(a.Index) {
+			return a
+		}
+	}
+}
+
+// ownsMessage reports whether this generator sends a message. In an ordered group, all messages of a key belong
+// to one shard.
+func (s *source) ownsMessage(index int64) bool {
+	if s.sequencer == nil || s.shard.of == 1 {
+		return true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return payload.KeyHash(s.generator.Key(index))>>16%uint64(s.shard.of) == uint64(s.shard.index)
+}
+
+// fill generates arrival a in m. It returns the instance that sends m, and whether m may be sent at once. The caller
+// holds s.mu, so that sequence numbers and send order are decided together.
+func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *producerInstance, free bool) {
+	*s.observer.due.At(a.Phase, s.group) += int64(a.Messages)
+	m.Intended = s.clock.Start.Add(a.At)
+	s.generator.Start = s.clock.Start
+	if a.Items != nil {
+		s.generator.FillBatch(m, a.Messages, func(i int) (int64, time.Duration) { return a.Items[i].Index, a.Items[i].Waited })
+	} else {
+		s.generator.Fill(m, a.Index, a.Messages)
+	}
+	i = s.instanceFor(a.Number)
+	if s.sequencer != nil {
+		i = s.instances[s.generator.Owner(m.Key)]
+	}
+	if s.layout.Proxied && m.Transaction != driver.TxUnknown { // a proxy may discard the commit, and the broker then checks
+		m.Check = m.Transaction
+	}
+	m.Queue, m.FIFO, m.TopicIndex = -1, s.keyed && s.layout.Proxied, int32(i.nextTopic)
+	if s.keyed {
+		hash := payload.KeyHash(m.Key)
+		m.Queue = int32(hash & math.MaxInt32) // the driver reduces it modulo the number of queues
+		m.TopicIndex = int32(hash >> 32 * uint64(len(i.topics.Names)) >> 32)
+	} else if i.nextTopic++; i.nextTopic == len(i.topics.Names) {
+		i.nextTopic = 0
+	}
+	m.Topic, m.Producer, m.Sequence, m.Phase, m.Token = i.topics.Names[m.TopicIndex], i.number, i.sequence, a.Phase, token
+	i.sequence += int64(m.Messages())
+	payload.StampMessage(m, s.layout.Run, s.layout.DelayLevels)
+	if !m.DeliverAt.IsZero() {
+		m.DeliverAt = m.DeliverAt.Add(s.timerSkew)
+	}
+	s.observer.journal.RecordSend(m)
+	return i, s.sequencer == nil || s.sequencer.acquire(m)
+}
+
+// poolFor returns the pool of the instance that will send an arrival.
+func (s *source) poolFor(a arrival.Arrival) *messagePool {
+	if s.sequencer == nil {
+		return s.instanceFor(a.Number).pool
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.instances[s.generator.Owner(s.generator.Key(a.Index))].pool
+}
+
+// instanceFor returns the instance that makes the n-th send of the group.
+func (s *source) instanceFor(n int64) *producerInstance {
+	return s.instances[n/int64(s.shard.of)%int64(len(s.instances))]
+}

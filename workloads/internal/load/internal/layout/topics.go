@@ -1,0 +1,56 @@
+package layout
+
+import (
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/ledger"
+)
+
+// TopicSet has the topics on the target that one topic of the plan stands for. The rest of the engine treats these
+// topics as one topic whose queues have the IDs of QueueID.
+type TopicSet struct {
+	Name  string // on the target, without an index
+	Count int    // see workloads.Topic
+	Names []string
+}
+
+func (l *Layout) newTopicSets() map[string]*TopicSet {
+	plan, all := l.Plan, map[string]*TopicSet{}
+	add := func(topic string) {
+		if name, count := l.Name(topic), plan.TopicOf(topic).Count; all[topic] == nil {
+			all[topic] = &TopicSet{Name: name, Count: count, Names: workloads.TopicNames(name, count)}
+		}
+	}
+	for _, t := range plan.Topics {
+		add(t.Name)
+	}
+	for i := range plan.Producers {
+		add(plan.Producers[i].Topic)
+	}
+	for i := range plan.Consumers {
+		add(plan.Consumers[i].Topic)
+	}
+	return all
+}
+
+// QueueID returns the ledger's ID for a queue of the topic with this index.
+func (t *TopicSet) QueueID(index int, queue int32) int32 {
+	if t.Count == 0 {
+		return queue
+	}
+	return ledger.QueueID(index, queue)
+}
+
+// QueueOf returns the ledger's ID for the queue of a delivery.
+func (t *TopicSet) QueueOf(r *driver.Received) int32 {
+	return t.QueueID(workloads.TopicIndex(t.Name, t.Count, r.Topic), r.Queue)
+}
+
+// Locate returns the topic and the real ID of a queue, given the ledger's ID.
+func (t *TopicSet) Locate(q driver.Queue) (string, driver.Queue) {
+	index, id := ledger.SplitQueueID(int(q.ID))
+	if index == nil {
+		return t.Name, q
+	}
+	return t.Names[*index], driver.Queue{Broker: q.Broker, ID: int32(id)}
+}

@@ -1,0 +1,69 @@
+// Package observation defines what generators report to the accounting of a run. Nothing flows the other way.
+package observation
+
+import (
+	"encoding/json"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/sysmon"
+	"rmqbench/results"
+	"rmqbench/workloads/internal/ledger"
+	"rmqbench/workloads/internal/load/internal/outage"
+	"rmqbench/workloads/internal/load/internal/recorder"
+)
+
+// Request asks a generator for a Report.
+type Request struct {
+	At           time.Duration // the time of the run; valid with Tallies
+	Tallies      bool
+	EndsInterval bool // the generator samples its resource usage; it implies Tallies
+}
+
+// Report is what a generator has observed since its previous report.
+type Report struct {
+	Journal *ledger.Entries // nil after the first report with Final
+	Errors  []recorder.ErrorCount
+	Marks   []outage.Mark // of the generator's sends, deliveries and stalls
+	// LastDisconnect is when a connection was last missing or broken, in Unix nanoseconds.
+	LastDisconnect int64
+	// Declined is set once a guarded group has received a foreign message.
+	Declined *Declined
+	// Fault is set once requests have failed because the generator lacked files or ports.
+	Fault i18n.Message
+
+	// The following fields are set if the request asks for tallies, and together with Final.
+	Tallies   []byte  // see recorder.Recorder.Export
+	Due       []int64 // messages that came due, by phase and then by producer group
+	Scheduled []int64 // messages that were planned before Request.At, by producer group
+
+	// The following fields describe the interval that the request ends.
+	Usage *results.NodePoint // nil if it was not measured
+	Steal float64
+
+	// The following fields are the same as in results.Samples.
+	Connections map[string]results.Connections
+	SendWindows []results.SendWindow
+	Deliveries  []results.DeliverySample
+
+	Final *Final // set once the generator's clients are closed
+}
+
+// Declined is a foreign message that a member has not consumed, so that other consumers can get it.
+type Declined struct {
+	Group int // index in the plan
+}
+
+// Final has a generator's totals.
+type Final struct {
+	Usage        results.Generator
+	Lateness     results.Latency // after the warm-up
+	Interference sysmon.Interference
+	ClockStep    time.Duration // the largest step of the generator's wall clock; 0 if there was no step
+}
+
+// GobEncode encodes f as JSON, because gob would turn a percentile of 0 into nil, which means unknown.
+func (f *Final) GobEncode() ([]byte, error) { return json.Marshal(f) }
+
+// GobDecode is the inverse of GobEncode.
+func (f *Final) GobDecode(b []byte) error { return json.Unmarshal(b, f) }

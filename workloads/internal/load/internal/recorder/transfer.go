@@ -1,0 +1,165 @@
+package recorder
+
+import (
+	"encoding/binary"
+	"math"
+	"time"
+
+	"rmqbench/internal/i18n"
+)
+
+// Tallies travel from a generator's Recorder to the coordinator's, where they are added in a stripe as if the
+// coordinator's own clients had recorded them. Numbers are varints. A page of a histogram is a list of byte pairs, the
+// distance from the previous bucket and a count, so the size of a page depends on the buckets in use. Larger values
+// take several pairs.
+
+var errMalformed = i18n.Errorf("the measurements are malformed")
+
+// Export encodes the tallies that Cut has set aside, and clears them. It also passes each tally to visit.
+func (r *Recorder) Export(visit func(phase int, t *Tally)) (b []byte) {
+	r.drain(func(phase, stream int, broker string, t *Tally) {
+		r.staged.tally(phase, stream, r.staged.indexOf(broker)).Add(t)
+	})
+	r.staged.swap()
+	r.staged.drain(func(phase, stream int, broker string, t *Tally) {
+		visit(phase, t)
+		b = append(appendNumbers(b, int64(phase), int64(stream), int64(len(broker))), broker...)
+		t.eachCounter(func(n *int64) { b = appendNumbers(b, *n) })
+		b = appendNumbers(b, int64(t.LastAck), int64(t.LastError), int64(t.LastErrorEnd), int64(len(t.codes)))
+		for code, n := range t.codes {
+			b = appendNumbers(b, int64(code), n)
+		}
+		for _, h := range t.Hist {
+			b = h.appendTo(b)
+		}
+	})
+	return b
+}
+
+// Import adds the result of Export, from a recorder with the same phases and streams, to what Collect returns next.
+// It is safe for concurrent use.
+func (r *Recorder) Import(b []byte) error {
+	s, in := r.stripes[0], decoder{rest: b}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(in.rest) > 0 {
+		phase, stream := in.index(len(s.current.cells)/max(1, s.current.groups)), in.index(s.current.groups)
+		broker := string(in.bytes(in.number()))
+		if in.err != nil {
+			break
+		}
+		t := s.tally(phase, stream, s.indexOf(broker))
+		t.Used = true
+		t.eachCounter(func(n *int64) { *n += in.number() })
+		t.LastAck = max(t.LastAck, time.Duration(in.number()))
+		t.LastError = max(t.LastError, time.Duration(in.number()))
+		t.LastErrorEnd = max(t.LastErrorEnd, time.Duration(in.number()))
+		for range in.index(len(in.rest)) {
+			t.AddRejections(int32(in.number()), in.number())
+		}
+		for m := range t.Hist {
+			in.addHistogram(&t.Hist[m])
+		}
+	}
+	return in.err
+}
+
+func (t *Tally) eachCounter(f func(*int64)) {
+	for i := range t.Negative {
+		f(&t.Negative[i])
+	}
+	for i := range t.Outcomes {
+		f(&t.Outcomes[i])
+	}
+	for _, n := range t.counters() {
+		f(n)
+	}
+}
+
+func appendNumbers(b []byte, all ...int64) []byte {
+	for _, n := range all {
+		b = binary.AppendVarint(b, n)
+	}
+	return b
+}
+
+// appendTo appends the total and, unless the total is 0, the pairs of every page.
+func (h *Histogram) appendTo(b []byte) []byte {
+	if b = appendNumbers(b, h.Count()); h.Count() == 0 {
+		return b
+	}
+	pairs := make([]byte, 0, 2*pageCounts)
+	for _, page := range h.pages {
+		pairs = pairs[:0]
+		for slot, last := 0, 0; page != nil && slot < pageCounts; slot++ {
+			for n := page[slot]; n > 0; {
+				step, count := min(slot-last, math.MaxUint8), min(n, math.MaxUint8)
+				if last += step; last < slot {
+					count = 0
+				}
+				pairs, n = append(pairs, byte(step), byte(count)), n-count
+			}
+		}
+		b = append(appendNumbers(b, int64(len(pairs))), pairs...)
+	}
+	return b
+}
+
+// decoder reads the result of Export. After an error it returns zero values.
+type decoder struct {
+	rest []byte
+	err  error
+}
+
+func (d *decoder) fail() { d.rest, d.err = nil, errMalformed }
+
+func (d *decoder) number() int64 {
+	n, size := binary.Varint(d.rest)
+	if size <= 0 {
+		d.fail()
+		return 0
+	}
+	d.rest = d.rest[size:]
+	return n
+}
+
+// index reads a number from 0 to below limit.
+func (d *decoder) index(limit int) int {
+	n := d.number()
+	if n < 0 || n >= int64(limit) {
+		d.fail()
+		return 0
+	}
+	return int(n)
+}
+
+func (d *decoder) bytes(n int64) (b []byte) {
+	if n < 0 || n > int64(len(d.rest)) {
+		d.fail()
+		return nil
+	}
+	b, d.rest = d.rest[:n], d.rest[n:]
+	return b
+}
+
+func (d *decoder) addHistogram(to **Histogram) {
+	total := d.number()
+	if total == 0 {
+		return
+	}
+	if *to == nil {
+		*to = new(Histogram)
+	}
+	(*to).total += total
+	for i := range numPages {
+		pairs := d.bytes(d.number())
+		if len(pairs) == 0 {
+			continue
+		}
+		page, slot := (*to).page(i), uint(0)
+		for k := 1; k < len(pairs); k += 2 {
+			slot += uint(pairs[k-1])
+			page[slot%pageCounts] += int64(pairs[k])
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package load
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/profiles/faults"
+	"rmqbench/results"
+	"rmqbench/workloads/internal/load/internal/clock"
+)
+
+// liveLog has what the next interval reports besides its measurements: new events, and the state of the nodes.
+type liveLog struct {
+	mu              sync.Mutex
+	events          []results.LiveEvent
+	faults          []*liveFault // the faults that are being watched
+	nodes, reported []results.NodeState
+}
+
+// liveFault is a fault that is being watched.
+type liveFault struct {
+	action, node string
+	undone       bool
+}
+
+func (l *liveLog) add(ev results.LiveEvent) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.events = append(l.events, ev)
+}
+
+// addObserved adds events that the plan did not prescribe, with the action of the latest fault that is being watched.
+func (l *liveLog) addObserved(events ...results.LiveEvent) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, ev := range events {
+		if n := len(l.faults); n > 0 {
+			ev.Action = l.faults[n-1].action
+		}
+		l.events = append(l.events, ev)
+	}
+}
+
+// announce reports what an event of the workload has done.
+func (co *coordinator) announce(ev results.Event, text i18n.Message) {
+	live := results.LiveEvent{
+		AtMillis: co.clock.Elapsed().Milliseconds(), Kind: results.LiveAction, Action: ev.What, Subject: ev.Group + ev.Target,
+	}
+	subject := i18n.Message{Text: ev.Group}
+	if ev.Target != "" {
+		subject = i18n.Term(ev.Target)
+	}
+	live.Message = i18n.Coded("live.action", "%s %s: %s", i18n.Term(ev.What), subject, text)
+	if ev.Failed {
+		live.Kind, live.Message = results.LiveFailed, i18n.Coded("live.failed", "%s %s failed: %s", i18n.Term(ev.What), subject, text)
+	}
+	co.live.add(live)
+}
+
+// beginFault reports a fault, which labels what is observed until endFault.
+func (l *liveLog) beginFault(f *liveFault, role string, at time.Duration) {
+	text := i18n.Coded("live.fault", "fault injected: %s %s", i18n.Term(f.action), i18n.Term(f.node))
+	if role != "" {
+		text = i18n.Coded("live.faultOfRole", "fault injected: %s %s (%s)", i18n.Term(f.action), f.node, i18n.Term(role))
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.faults = append(l.faults, f)
+	l.events = append(l.events,
+		results.LiveEvent{AtMillis: at.Milliseconds(), Kind: results.LiveFault, Action: f.action, Subject: f.node, Message: text})
+}
+
+func (l *liveLog) undoFault(f *liveFault, at time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f.undone = true
+	text := i18n.Coded("live.undone", "fault undone: %s is back after %s", f.node, i18n.Term(f.action))
+	if faults.SelectsAll(f.node) {
+		text = i18n.Coded("fault.allRecovered", "%s are back", i18n.Term(f.node))
+	}
+	l.events = append(l.events, results.LiveEvent{
+		AtMillis: at.Milliseconds(), Kind: results.LiveUndone, Action: f.action, Subject: f.node, Message: text,
+	})
+}
+
+func (l *liveLog) endFault(f *liveFault) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.faults = slices.DeleteFunc(l.faults, func(other *liveFault) bool { return other == f })
+}
+
+// markDown records that a node has died, because the run ends before the next poll.
+func (l *liveLog) markDown(name string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := slices.IndexFunc(l.nodes, func(n results.NodeState) bool { return n.Name == name }); i >= 0 {
+		l.nodes[i].Up, l.nodes[i].Role = new(false), ""
+	}
+}
+
+// take returns the events since the last call in the order of time, and the nodes if their state has changed.
+func (l *liveLog) take() (events []results.LiveEvent, nodes []results.NodeState) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	events, nodes, l.events = l.events, slices.Clone(l.nodes), nil
+	for _, f := range l.faults {
+		if i := slices.IndexFunc(nodes, func(n results.NodeState) bool { return n.Name == f.node }); i >= 0 && !f.undone {
+			nodes[i].Fault = f.action
+		}
+	}
+	slices.SortStableFunc(events, func(a, b results.LiveEvent) int { return cmp.Compare(a.AtMillis, b.AtMillis) })
+	if reflect.DeepEqual(nodes, l.reported) {
+		return events, nil
+	}
+	l.reported = nodes
+	return events, nodes
+}
+
+// The nodes are polled often only while a fault is watched, because each poll connects to several nodes.
+const (
+	nodePollInterval = 500 * time.Millisecond
+	nodeIdleInterval = 5 * time.Second
+)
+
+// pollNodes keeps the state of the nodes current until ctx ends. Nothing waits for a slow poll.
+func (l *liveLog) pollNodes(ctx context.Context, poll func(context.Context) []results.NodeState) {
+	var last time.Time
+	for pause := time.Duration(0); poll != nil && clock.Sleep(pause, ctx.Done()); pause = nodePollInterval {
+		l.mu.Lock()
+		watching := len(l.faults) > 0
+		l.mu.Unlock()
+		if !watching && time.Since(last) < nodeIdleInterval {
+			continue
+		}
+		nodes := poll(ctx)
+		l.mu.Lock()
+		l.nodes, last = nodes, time.Now()
+		l.mu.Unlock()
+	}
+}

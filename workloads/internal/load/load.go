@@ -1,0 +1,215 @@
+// Package load runs a plan against a running cluster and measures the result. It reaches the cluster only
+// through package driver, and knows no wire protocol or response code. Data flows one way:
+//
+//	Plan → coordinator ──commands──→ generator × N ──reports──→ accounting → Run → judge
+//	            └────────── events, faults, broker samples ──────────↗
+//
+// This package is the coordinator. It decides everything that happens once: the set-up, events, faults, the end of phases
+// and of the drain. It computes no metric and has no clients. A local run has one generator in the same process, behind
+// the interface that remote generators have. All times are in the coordinator's clock.
+//
+// In a group that the run has not created, the run consumes only its own messages; guard.go describes how.
+//
+// Concurrency: events, churn and faults run in goroutines of their own, and reach the accounting through the collector.
+// The summary is computed after all these goroutines have ended.
+package load
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/generator"
+	"rmqbench/workloads/internal/load/internal/layout"
+	"rmqbench/workloads/internal/rpc"
+)
+
+// Config configures a run. Plan and Driver are required.
+//
+// Progress, Notice and ShowErrors are called one at a time, and may block: the measurement goes on, and Run waits for them
+// only before it returns. If too many calls are waiting, further calls are skipped, and Notice receives their number.
+type Config struct {
+	Plan   *workloads.Plan
+	Driver driver.Driver
+	Admin  driver.Admin // may be nil; driver.Admin says which features a run then lacks
+
+	DriverName string // of Driver, for the advice in the verdict; may be empty
+
+	// RunID names the run. The ID is part of the identity of every message and, with Isolate, of the names of topics and
+	// groups.
+	RunID string
+	// Isolate is for a shared cluster: topics and groups get run-specific names, and the topics and groups that the run
+	// created are deleted when the run ends.
+	Isolate bool
+	// Namespace, if not empty, is put before the names of topics and groups; see InNamespace.
+	Namespace string
+	// ClientOnly is set for a run on existing topics and groups. Admin must then send no admin request.
+	ClientOnly bool
+	// SharedGroups has the plan's names of the existing groups in which the run may consume the messages of others.
+	SharedGroups []string
+	// EarlierRuns has the RunID of each run whose unconsumed messages this run may consume in any group.
+	EarlierRuns []string
+	// Confirm is called before any client starts, if the run will send to topics that it has not created. topics are the
+	// names of these topics on the target. An error from Confirm ends the run. Confirm may be nil if the target has no
+	// other users.
+	Confirm func(ctx context.Context, topics []string) error
+	// Preflight checks the producers and consumers before they start. It may be nil.
+	Preflight driver.Preflight
+
+	// Proxied says that the load goes through proxies, which accept only messages of a topic's type.
+	Proxied bool
+
+	// AbortAfter stops the run when most sends have failed for this long outside planned faults. Zero disables this check.
+	AbortAfter time.Duration
+
+	// EndLoad, if not nil, ends all phases before the drain when it is canceled. The run is complete nevertheless.
+	EndLoad context.Context
+
+	// Broker has the effective broker settings, by Java's names. A missing setting has its default value, and a setting with
+	// an empty value is unknown.
+	Broker map[string]string
+	// External says that the run has not started the target, which may have other users and another clock than this machine.
+	External bool
+
+	// Generators, if not empty, generate the load, and Run coordinates them. Driver then starts only the probe.
+	Generators []Generator
+	// Shard is the part of the load that Serve generates. It is zero for Run.
+	Shard Shard
+
+	// Ledger is the path at which the ledger is saved during the run (see ledger.Recover), or empty.
+	Ledger   string
+	Out      Sink                   // nil: nothing is written
+	Progress func(results.Snapshot) // called once an interval; may be nil
+	Nodes    func() []profiles.Node // the current nodes, whose PIDs are monitored; may be nil
+	Faults   FaultInjector          // nil: fault events fail
+	Exits    <-chan profiles.Exit   // nodes that died; the first exit ends the run as incomplete
+	Log      *slog.Logger           // nil: slog.Default(); clients write to it, so it should not block
+	Clock    Clock                  // nil: the real clock
+
+	// ShowErrors is called once a second for each kind of error that clients had, failed sends included. It may be nil.
+	ShowErrors func(i18n.Message)
+
+	// Measuring is called when the warm-up is over, with a context that ends when the load stops. Measuring may be nil, and
+	// must not block.
+	Measuring func(context.Context)
+
+	// Sampler observes the nodes for the diagnosis, and Notice receives remarks before and after the load. Both
+	// may be nil.
+	Sampler Sampler
+	Notice  func(i18n.Message)
+
+	// NodeStates queries the state of the nodes, for the timeline. It may be nil.
+	NodeStates func(context.Context) []results.NodeState
+
+	// CompileSQL compiles an SQL92 expression. If CompileSQL is nil, the run cannot tell which messages a group with an SQL
+	// filter should receive, and so cannot detect lost messages in that group.
+	CompileSQL func(expression string) (driver.Selector, error)
+}
+
+// Shard identifies one of Of generators; Index counts from 0.
+type Shard struct{ Index, Of int }
+
+// Clock is a run's source of time.
+type Clock = clock.Clock
+
+// Run is Measure, followed by the verdict.
+func Run(ctx context.Context, cfg Config) (*results.Run, error) {
+	m, err := Measure(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+
+	m.Conclude()
+	return m.Run, nil
+}
+
+// Measure executes the plan and returns what it measured, without a verdict, so that the caller can add evidence of its own.
+// The caller fills in the run's ID, tool, workload, profile, driver and environment. Measure returns an error only if the
+// run could not start, for example because Admin lacks an interface that the plan needs.
+//
+// Measure ends early when ctx ends, a node dies, the sink fails or a threshold stops the run. The result then has what was
+// measured until then. All goroutines have ended when Measure returns.
+func Measure(ctx context.Context, cfg Config) (*judge.Measurement, error) {
+	l, err := cfg.complete()
+	if err != nil {
+		return nil, err
+	}
+	if err := driver.CheckNeeds(cfg.Plan.Needs(), driver.AdminCapabilities(cfg.Admin)); err != nil {
+		return nil, err
+	}
+	generators := remoteFleet(cfg.Generators)
+	if len(generators) == 0 {
+		local := cfg.newGenerator(l)
+		defer local.Close()
+		generators = fleet{{Control: local}}
+	}
+	return newCoordinator(cfg, l, generators).run(ctx)
+}
+
+// Serve makes this process one of the generators of a run. It returns at once, and from then on does what the coordinator's
+// Run asks for over conn. cfg must match the coordinator's Config, but have a Shard and its own Driver. Serve does not use
+// Admin, Preflight, ShowErrors, or the fields for nodes, faults and results.
+//
+// The caller must call stop once Run has returned or conn has ended, and before closing the driver or serving another run.
+// stop ends the load if necessary, and returns when all clients are closed.
+func Serve(conn *rpc.Conn, cfg Config) (stop func(), err error) {
+	l, err := cfg.complete()
+	if err != nil {
+		return nil, err
+	}
+	g := cfg.newGenerator(l)
+	generator.Serve(conn, g)
+	return g.Close, nil
+}
+
+// complete checks c, fills in its defaults, and returns the layout of its run.
+func (c *Config) complete() (*layout.Layout, error) {
+	if c.Plan == nil || c.Driver == nil {
+		return nil, i18n.Errorf("load: Plan and Driver are required")
+	}
+	if c.Log = cmp.Or(c.Log, slog.Default()); c.Nodes == nil {
+		c.Nodes = func() []profiles.Node { return nil }
+	}
+	if c.Sampler = cmp.Or[Sampler](c.Sampler, noSampler{}); c.Notice == nil {
+		c.Notice = func(i18n.Message) {}
+	}
+	c.EndLoad = cmp.Or(c.EndLoad, context.Background())
+	_, pops := c.Driver.(driver.Popper)
+	return layout.New(layout.Config{
+		Plan: c.Plan, RunID: c.RunID, Namespace: c.Namespace, Isolate: c.Isolate, ClientOnly: c.ClientOnly, Proxied: c.Proxied,
+		Broker: c.Broker, CompileSQL: c.CompileSQL, Generators: max(1, len(c.Generators), c.Shard.Of), AlwaysPops: pops,
+	}), nil
+}
+
+func (c *Config) newGenerator(l *layout.Layout) *generator.Generator {
+	return generator.New(generator.Config{
+		Layout: l, Index: c.Shard.Index, Driver: c.Driver, Protocol: protocolOf(c.Driver), Clock: c.Clock, Log: c.Log,
+	})
+}
+
+// InNamespace returns the name of a topic or group as the clients of a namespace use it.
+func InNamespace(namespace, name string) string { return layout.InNamespace(namespace, name) }
+
+// OwnName returns the name under which an isolated run creates a topic or group of its plan. The name ends with runID.
+func OwnName(namespace, name, runID string) string { return layout.OwnName(namespace, name, runID) }
+
+// Sink writes measurements during the run, so that the measurements survive if the generator dies. The coordinator calls a
+// Sink from one goroutine, about once an interval. The measurement does not wait for a Sink. An error ends the run as
+// incomplete, and so does a Sink that falls far behind.
+type Sink interface {
+	// Point appends one line to the timeline.
+	Point(p results.Point) error
+	// Interval appends one histogram, in microseconds, to the interval log of
+	// that name (results.LogSend and the like). h is valid only during the call.
+	Interval(name string, start, end time.Time, h *hdrhistogram.Histogram) error
+}

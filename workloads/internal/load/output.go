@@ -1,0 +1,121 @@
+package load
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/internal/spool"
+	"rmqbench/results"
+	"rmqbench/workloads/internal/ledger"
+	"rmqbench/workloads/internal/load/internal/accounting"
+	"rmqbench/workloads/internal/load/internal/clock"
+)
+
+const (
+	ledgerSaveInterval = 5 * time.Second // minimum
+	ledgerSaveFactor   = 20              // saving takes at most 1/20 of the time
+
+	// maxSpooled bounds the intervals that wait for the disk, and those that wait for the display.
+	maxSpooled = 120
+	// maxDisplayDelay is how long the display waits for an interval to be written, so that a run which is killed has normally
+	// saved what it has shown.
+	maxDisplayDelay = 500 * time.Millisecond
+)
+
+// output writes and shows the results of a run as they come. Its callers wait neither for the disk nor for the display,
+// and neither of these can stall the other. A display that is too slow misses intervals. The files never do: the run ends
+// if the disk is too slow, or at its first error.
+type output struct {
+	sink       Sink // sink, progress and ledgerPath are optional; see Config
+	progress   func(results.Snapshot)
+	notice     func(i18n.Message)
+	ledgerPath string
+
+	clock         *clock.Run
+	end           *ending
+	disk, display *spool.Queue
+
+	// Only the jobs of disk use these fields, until finish.
+	nextLedgerSave time.Time
+	err            error
+}
+
+func newOutput(cfg Config, c *clock.Run, end *ending) *output {
+	return &output{
+		sink: cfg.Out, progress: cfg.Progress, notice: cfg.Notice, ledgerPath: cfg.Ledger,
+		clock: c, end: end, disk: spool.New(maxSpooled), display: spool.New(maxSpooled),
+	}
+}
+
+// show calls a callback of Config, without waiting for it.
+func (o *output) show(callback func()) {
+	o.display.Offer(callback, func(n int) { o.notice(spool.DescribeSkipped(n)) })
+}
+
+// addInterval passes an interval on to the disk and to the display.
+func (o *output) addInterval(s results.Snapshot, from, to time.Duration, l *ledger.Ledger) {
+	writing, written := context.WithTimeout(context.Background(), maxDisplayDelay)
+	isFull := o.disk.Add(func() {
+		defer written()
+		o.writeInterval(s, from, to, l)
+	})
+	if isFull {
+		o.end.abort(i18n.Coded("results.diskTooSlow", "the run was stopped after %s because %d intervals of results are waiting "+
+			"for the disk: choose an --out on a faster disk", i18n.Tenths(to), maxSpooled))
+	}
+
+	if o.progress != nil {
+		o.show(func() {
+			<-writing.Done()
+			o.progress(s)
+		})
+	}
+}
+
+func (o *output) writeInterval(s results.Snapshot, from, to time.Duration, l *ledger.Ledger) {
+	if o.sink != nil && o.err == nil {
+		o.err = o.sink.Point(s.Point)
+		for name, h := range s.Latencies {
+			if o.err == nil {
+				o.err = o.sink.Interval(name, o.clock.Start.Add(from), o.clock.Start.Add(to), h)
+			}
+		}
+	}
+
+	if !o.clock.Now().Before(o.nextLedgerSave) {
+		o.saveLedger(l)
+	}
+
+	if o.err != nil {
+		o.end.abort(i18n.Coded("results.writeFailed",
+			"results could not be written %s into the run (%v): free disk space or choose another --out; what was "+
+				"written until then is kept",
+			i18n.Tenths(to), o.err))
+	}
+}
+
+func (o *output) saveLedger(l *ledger.Ledger) {
+	if now := o.clock.Now(); o.ledgerPath != "" {
+		o.err = cmp.Or(o.err, l.Save(o.ledgerPath, now))
+		o.nextLedgerSave = now.Add(ledgerSaveDelay(o.clock.Since(now)))
+	}
+}
+
+// ledgerSaveDelay returns the pause after a save that took a given time. A save blocks the accounting briefly, and
+// takes longer as the ledger grows.
+func ledgerSaveDelay(took time.Duration) time.Duration {
+	return max(ledgerSaveInterval, ledgerSaveFactor*took)
+}
+
+// finish writes the final ledger and the histograms of whole phases. It returns the first error of the run. The disk's
+// queue must have been flushed.
+func (o *output) finish(a *accounting.Aggregator) error {
+	o.saveLedger(a.Ledger)
+	if o.sink == nil || o.err != nil {
+		return o.err
+	}
+
+	return a.WritePhaseHistograms(o.sink.Interval)
+}

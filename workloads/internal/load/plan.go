@@ -1,0 +1,94 @@
+package load
+
+import (
+	"slices"
+	"strings"
+
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/judge"
+	"rmqbench/workloads/internal/load/internal/layout"
+)
+
+// PossibleMetrics lists the metrics that a run of the plan can have, without their values. It includes metrics
+// that depend on events, such as a node that died or a group that never caught up. Any broker and any
+// percentile is possible, so the list adds only the broker and the percentile that the metric name wanted
+// contains.
+func PossibleMetrics(plan *workloads.Plan, wanted string) (all []results.Metric) {
+	percentiles := strings.Fields(results.PercentileIn(wanted))
+	_, atBroker, _ := strings.Cut(wanted, "@")
+	for _, d := range results.MetricTable {
+		prefixes := metricPrefixes(plan, d)
+		for _, name := range d.Names(percentiles...) {
+			for _, prefix := range prefixes {
+				all = append(all, results.Metric{Name: prefix + name})
+				if strings.HasSuffix(atBroker, "."+name) && d.Scope == results.OfOperation && strings.Count(prefix, ".") == 2 { // no group
+					all = append(all, results.Metric{Name: strings.TrimSuffix(prefix, ".") + "@" + atBroker})
+				}
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(m results.Metric) bool { return m.Name == results.KindOutOfOrder && !layout.ChecksOrder(plan) })
+}
+
+// metricPrefixes returns what can precede the name of a metric in a run of the plan, such as "rush.send.".
+func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
+	producers, consumers := []string{""}, []string{""}
+	for _, p := range plan.Producers {
+		producers = append(producers, p.Name+".")
+	}
+	for _, c := range plan.Consumers {
+		consumers = append(consumers, c.Name+".")
+	}
+	switch {
+	case d.Has(results.ByGroup):
+		return consumers
+	case d.Scope == results.OfLedger, d.Scope == results.OfRun:
+		return []string{""}
+	case d.Scope == results.OfFault:
+		for _, f := range plan.Faults() {
+			all = append(all, string(f.Action)+".")
+		}
+		return append(all, results.Died+".")
+	}
+	add := func(phase, op string, groups []string) {
+		for _, group := range groups {
+			if judge.GroupName(plan, op, group) == group { // a single group has no metrics of its own
+				all = append(all, phase+"."+group+op+".")
+			}
+		}
+	}
+	for _, p := range plan.Phases {
+		switch {
+		case p.Warmup:
+		case d.Scope == results.OfPhase:
+			all = append(all, p.Name+".")
+		default:
+			if len(p.Arrivals) > 0 || !p.Drain && d.Has(results.Volume) { // sends of earlier phases may complete in this phase
+				add(p.Name, results.OpSend, producers)
+			}
+			add(p.Name, results.OpReply, producers)
+			add(p.Name, results.OpReceive, consumers)
+			add(p.Name, results.OpDelivery, consumers)
+		}
+	}
+	return all
+}
+
+// Workload returns what identifies a plan in the record of its run. set has the values of --set.
+func Workload(p *workloads.Plan, set []string) results.Workload {
+	return results.Workload{
+		Name: p.Name, File: p.File, SHA256: p.SHA256, FilesSHA256: p.FilesSHA256, Seed: p.Seed,
+		Set: append([]string{}, set...), LeftOut: p.LeftOut, Text: p.Text, Drill: p.Drill,
+	}
+}
+
+// Planned returns the phases of a load that has not begun. These phases are written before the run, so that
+// the results list them even if the generator is killed.
+func Planned(plan *workloads.Plan) (all []results.Phase) {
+	for i := range plan.Phases {
+		p := &plan.Phases[i]
+		all = append(all, results.Phase{Name: p.Name, Warmup: p.Warmup, Closed: layout.HasClosedLoop(p, "")})
+	}
+	return all
+}

@@ -1,0 +1,291 @@
+package load
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"rmqbench/internal/sysmon"
+	"rmqbench/profiles"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/load/internal/clock"
+	"rmqbench/workloads/internal/load/internal/layout"
+)
+
+// samplers observe the target during the load, for the timeline.
+type samplers struct {
+	lag        *lagPoller
+	slaves     *replicaPoller
+	live       *liveLog
+	nodes      func() []profiles.Node
+	nodeStates func(context.Context) []results.NodeState // may be nil
+	usage      *sysmon.Monitor
+
+	target           Sampler
+	groups           []*consumerGroup
+	topology         *results.Topology
+	topologyRecorded bool
+}
+
+// start takes the first sample of the nodes' resource usage.
+func (s *samplers) start() { s.usage = sysmon.New(s.nodes) }
+
+// poll queries the target in the background, until stop is called.
+func (s *samplers) poll() (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var polling sync.WaitGroup
+	polling.Go(func() { s.target.Run(ctx) })
+	polling.Go(func() { s.lag.run(ctx) })
+	polling.Go(func() { s.slaves.run(ctx) })
+	polling.Go(func() { s.live.pollNodes(ctx, s.nodeStates) })
+	return func() { cancel(); polling.Wait() }
+}
+
+// take returns what was sampled since the last call.
+func (s *samplers) take() results.Point {
+	p := results.Point{Lag: s.lag.take(), Nodes: s.usage.Sample()}
+	p.Behind, p.Samples.ReplicationLag = s.slaves.take()
+	p.Samples.QueueLag = s.lag.takeQueues()
+	p.Events, p.Cluster = s.live.take()
+	return p
+}
+
+const (
+	// Replication lag is sampled at irregular times, so that the samples do not synchronize with the load: most messages are
+	// replicated in under a millisecond. These are the mean intervals; see replicaInterval.
+	fastReplicaInterval = 50 * time.Millisecond
+	slowReplicaInterval = time.Second
+	replicaTimeout      = 2 * time.Second
+
+	maxReplicationLag = 1 << 44 // bytes
+
+	// A catch-up begins when a slave lags by farBehind bytes, and ends below caughtUpBelow.
+	farBehind     = 64 << 20
+	caughtUpBelow = 1 << 20
+)
+
+// replicaPoller samples the replication lag of each broker. A slow master yields fewer samples, so the result
+// may look better than it is.
+type replicaPoller struct {
+	reader   driver.ReplicationReader // may be nil
+	clock    *clock.Run
+	interval time.Duration // while there are slaves
+	mu       sync.Mutex
+	lags     map[string][]int64 // by broker, since the last take
+	byBroker map[string]*replication
+}
+
+// replication has the samples of one broker.
+type replication struct {
+	all *hdrhistogram.Histogram // lag in bytes
+
+	// from is the start of the current catch-up, or zero.
+	from    time.Time
+	first   int64 // the confirmed offset at from
+	longest results.CaughtUp
+}
+
+// replicaInterval returns the mean time between two samples of a run. The fast rate costs a Java master a few percent of its
+// CPU time, so an external cluster is sampled at the fast rate only if a threshold refers to replication. The rate must not
+// depend on the lag, which would bias the percentiles.
+func replicaInterval(plan *workloads.Plan, external bool) time.Duration {
+	isReplication := func(t workloads.Threshold) bool { return strings.HasPrefix(t.Metric, "replication.") }
+	if external && !slices.ContainsFunc(plan.Thresholds, isReplication) {
+		return slowReplicaInterval
+	}
+	return fastReplicaInterval
+}
+
+func newReplicaPoller(reader driver.ReplicationReader, c *clock.Run, interval time.Duration) *replicaPoller {
+	return &replicaPoller{reader: reader, clock: c, interval: interval, lags: map[string][]int64{}, byBroker: map[string]*replication{}}
+}
+
+func (r *replicaPoller) run(ctx context.Context) {
+	if r.reader == nil {
+		return
+	}
+	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); {
+		if pause = slowReplicaInterval; r.poll(ctx) {
+			pause = r.interval/2 + rand.N(r.interval)
+		}
+	}
+}
+
+// poll samples every master that responds, and reports whether any has a slave.
+func (r *replicaPoller) poll(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
+	defer cancel()
+	slaves, _ := r.reader.Slaves(ctx)
+	now := r.clock.Elapsed()
+	measured := now >= 0 && !r.clock.IsStopped() && r.clock.IsMeasured(now)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for broker, s := range slaves {
+		if r.byBroker[broker] == nil {
+			r.byBroker[broker] = &replication{all: hdrhistogram.New(1, maxReplicationLag, 3)}
+		}
+		r.lags[broker] = append(r.lags[broker], max(0, s.Behind))
+		r.byBroker[broker].add(s, r.clock.Now(), measured)
+	}
+	return len(slaves) > 0
+}
+
+func (r *replication) add(s driver.Slave, now time.Time, measured bool) {
+	if measured {
+		_ = r.all.RecordValue(min(max(s.Behind, 0), maxReplicationLag))
+	}
+	switch {
+	case r.from.IsZero() && s.Behind >= farBehind:
+		r.from, r.first = now, s.Confirmed
+	case !r.from.IsZero() && s.Behind < caughtUpBelow:
+		if n := s.Confirmed - r.first; n > r.longest.Bytes {
+			r.longest = results.CaughtUp{Bytes: n, Millis: now.Sub(r.from).Milliseconds()}
+		}
+		r.from = time.Time{}
+	}
+}
+
+// take returns each broker's maximum and mean lag since the last call.
+func (r *replicaPoller) take() (highest, mean map[string]int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	highest, mean = map[string]int64{}, map[string]int64{}
+	for broker, lags := range r.lags {
+		for _, n := range lags {
+			mean[broker] += n
+		}
+		highest[broker], mean[broker] = slices.Max(lags), mean[broker]/int64(len(lags))
+	}
+	clear(r.lags)
+	return highest, mean
+}
+
+func (r *replicaPoller) summary() (all []results.Replication) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, broker := range slices.Sorted(maps.Keys(r.byBroker)) {
+		b := r.byBroker[broker]
+		l := results.LatencyOf(b.all)
+		one := results.Replication{Broker: broker, Samples: l.Count, P50: l.P50, P99: l.P99, Max: l.Max}
+		if b.longest.Bytes > 0 {
+			one.CaughtUp = &b.longest
+		}
+		all = append(all, one)
+	}
+	return all
+}
+
+const (
+	lagInterval  = time.Second
+	lagTimeout   = 2 * time.Second
+	unknownLag   = -1
+	maxQueueLags = 1024 // limit on a group's per-queue lags in the timeline
+)
+
+// lagPoller samples the lag of each consumer group once a second, or less often if there are thousands of queues. A backlog
+// can be drained between two of these samples, so events that start a drain add a sample at the peak.
+type lagPoller struct {
+	reader  driver.LagReader // may be nil
+	layout  *layout.Layout
+	mu      sync.Mutex
+	byGroup map[string]int64              // the last periodic sample
+	peaks   map[string]int64              // the highest of samplePeak since the last take
+	queues  map[string]map[string][]int64 // see results.Samples.QueueLag
+}
+
+func newLagPoller(reader driver.LagReader, of *layout.Layout) *lagPoller {
+	l := &lagPoller{reader: reader, layout: of, byGroup: map[string]int64{}, peaks: map[string]int64{}, queues: map[string]map[string][]int64{}}
+	for _, c := range of.Plan.Consumers {
+		if !c.Broadcast {
+			l.byGroup[c.Name] = unknownLag
+		}
+	}
+	return l
+}
+
+func (l *lagPoller) run(ctx context.Context) {
+	if l.reader != nil {
+		clock.Repeat(ctx, l.layout.ScaleTimeout(lagInterval), l.poll)
+	}
+}
+
+// poll queries all groups concurrently, so that a slow response delays no other group.
+func (l *lagPoller) poll(ctx context.Context) {
+	var all sync.WaitGroup
+	for _, c := range l.layout.Plan.Consumers {
+		if c.Broadcast {
+			continue // the members of a broadcast group keep their own offsets
+		}
+		all.Go(func() {
+			n := l.query(ctx, &c)
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			l.byGroup[c.Name] = n
+		})
+	}
+	all.Wait()
+}
+
+// samplePeak takes an extra sample of a group.
+func (l *lagPoller) samplePeak(ctx context.Context, c *workloads.Consumer) {
+	if n := l.query(ctx, c); n != unknownLag {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.peaks[c.Name] = max(l.peaks[c.Name], n)
+	}
+}
+
+func (l *lagPoller) query(ctx context.Context, c *workloads.Consumer) int64 {
+	ctx, cancel := context.WithTimeout(ctx, l.layout.ScaleTimeout(lagTimeout))
+	defer cancel()
+	if reader, ok := l.reader.(driver.QueueLagReader); ok && l.layout.Topics[c.Topic].Count == 0 {
+		lags, err := reader.QueueLags(ctx, l.layout.Name(c.Name), l.layout.Name(c.Topic))
+		if err != nil {
+			return unknownLag
+		}
+		return l.keepQueues(c.Name, lags)
+	}
+	n, err := l.reader.Lag(ctx, l.layout.Name(c.Name), l.layout.Topics[c.Topic].Names...)
+	if err != nil {
+		return unknownLag
+	}
+	return n
+}
+
+// take returns each group's last periodic sample, or its peak since the last call if the peak is higher.
+func (l *lagPoller) take() map[string]int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	defer clear(l.peaks)
+	return results.MaxByKey(maps.Clone(l.byGroup), l.peaks)
+}
+
+// keepQueues keeps the lag of each queue for takeQueues, and returns their sum.
+func (l *lagPoller) keepQueues(group string, lags map[driver.Queue]int64) (sum int64) {
+	byBroker := map[string][]int64{}
+	for q, n := range lags {
+		if sum += n; len(lags) <= maxQueueLags && q.ID >= 0 && q.ID < maxQueueLags {
+			byBroker[q.Broker] = append(byBroker[q.Broker], make([]int64, max(0, int(q.ID)+1-len(byBroker[q.Broker])))...)
+			byBroker[q.Broker][q.ID] = n
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.queues[group] = byBroker
+	return sum
+}
+
+func (l *lagPoller) takeQueues() map[string]map[string][]int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	defer clear(l.queues)
+	return maps.Clone(l.queues)
+}

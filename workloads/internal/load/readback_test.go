@@ -1,0 +1,105 @@
+package load
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"rmqbench/internal/i18n"
+	"rmqbench/profiles/faults"
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/driver"
+	"rmqbench/workloads/internal/ledger"
+	"rmqbench/workloads/internal/load/internal/generator"
+	"rmqbench/workloads/internal/payload"
+)
+
+// TestFaultsWithinFaults: missing messages belong to the fault that ended first,
+// although the faults are listed in the order in which they began.
+func TestFaultsWithinFaults(t *testing.T) {
+	t.Parallel()
+	var d eventLog
+	d.addFault(results.Fault{Action: "kill", AtMillis: 15_000}, nil)
+	d.addFault(results.Fault{Action: "partition", AtMillis: 10_000}, nil)
+	d.addFault(results.Fault{Action: "stop", AtMillis: 50_000}, nil)
+	var ended, faulted []string
+	_, listed := d.results()
+	for i, f := range d.faults {
+		ended, faulted = append(ended, f.Action), append(faulted, listed[i].Action)
+	}
+	if ended[0] != "kill" || ended[1] != "partition" || faulted[0] != "partition" || faulted[1] != "kill" {
+		t.Errorf("over %v, faulted %v", ended, faulted)
+	}
+}
+
+// trimmedTopic is a topic whose queue has lost message 0, and begins at offset min.
+type trimmedTopic struct {
+	driver.Admin
+	min int64
+}
+
+func (trimmedTopic) Messages(_ context.Context, _ string, f func(*driver.Received)) error {
+	body := make([]byte, payload.IdentitySize)
+	payload.Stamp(body, payload.Identity{Run: 1, Sequence: 1})
+	f(&driver.Received{Broker: "b", Offset: 1, Body: body})
+	return nil
+}
+
+func (a trimmedTopic) Positions(context.Context, string, string) (map[driver.Queue]driver.Position, error) {
+	return map[driver.Queue]driver.Position{{Broker: "b"}: {Min: a.min, Max: 2}}, nil
+}
+
+// TestAbortSkipsReadBack: an interrupted run ends without reading its topics.
+func TestAbortSkipsReadBack(t *testing.T) {
+	t.Parallel()
+	co := idleCoordinator(t, configOf(newTarget(), simplePlan(1, time.Second)))
+	co.end.abort(i18n.Message{Text: "interrupted"})
+	if _, err := co.readStored(t.Context()); !errors.Is(err, generator.ErrStopped) {
+		t.Errorf("error %v", err)
+	}
+	co.collector.ledger = ledger.New(co.layout.LedgerConfig())
+	co.events.addFault(results.Fault{Action: "kill"}, nil)
+	if co.readBack(t.Context(), nil); !co.events.faults[0].Unread {
+		t.Error("no message is missing, although nobody has looked")
+	}
+}
+
+// TestRetentionIsNoDisappearance: a message that retention has deleted has neither disappeared
+// nor been lost by a fault. After a corruption, retention is no excuse.
+func TestRetentionIsNoDisappearance(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		action             faults.Action
+		minOffset, missing int64
+		want               *int64
+	}{{faults.Kill, 0, 1, new(int64(1))}, {faults.Kill, 1, 0, nil}, {faults.Corrupt, 1, 1, new(int64(1))}} {
+		minOffset, want := c.minOffset, c.want
+		cfg := configOf(newTarget(), simplePlan(1, time.Second))
+		cfg.Admin, cfg.Plan.Phases[0].Events = trimmedTopic{min: minOffset}, []workloads.Event{{Fault: &faults.Fault{Action: c.action}}}
+		co := idleCoordinator(t, cfg)
+		co.layout.Run = 1
+		l, j := ledger.New(co.layout.LedgerConfig()), ledger.NewJournal(co.layout.LedgerConfig())
+		co.collector.ledger = l
+		for seq := range int64(2) {
+			m := &driver.Message{Sequence: seq, Body: make([]byte, payload.IdentitySize)}
+			payload.Stamp(m.Body, payload.Identity{Run: 1, Sequence: seq})
+			j.RecordSend(m)
+			j.RecordResult(m, &driver.Result{Broker: "b", Offset: seq}, 0)
+			j.RecordDelivery(0, &driver.Received{Broker: "b", Offset: seq, Body: m.Body}, 1)
+		}
+		must(t, l.Import([]*ledger.Entries{j.Take(1, true)}))
+		co.events.addFault(results.Fault{Action: "kill"}, l.SnapshotAcked())
+		co.readBack(t.Context(), nil)
+		got := l.Finish([]bool{true})
+		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != int(c.missing) {
+			t.Errorf("queue from %d: %+v", minOffset, got)
+		}
+		if f := &co.events.faults[0]; f.MissingCount != c.missing || f.Unread != (want == nil) || len(co.events.notes) != int(c.missing) {
+			t.Errorf("queue from %d: fault %+v", minOffset, f.Fault)
+		}
+	}
+}

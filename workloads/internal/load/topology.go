@@ -1,0 +1,73 @@
+package load
+
+import (
+	"context"
+	"reflect"
+
+	"rmqbench/results"
+	"rmqbench/workloads"
+	"rmqbench/workloads/internal/diagnosis"
+)
+
+// Sampler collects evidence for the diagnosis from the nodes of the target.
+type Sampler interface {
+	// Discover is called once before the load. topics maps names in the plan to names on the target.
+	Discover(ctx context.Context, topics map[string]string) results.Topology
+	// Run samples until ctx ends.
+	Run(ctx context.Context)
+	// Take returns what was sampled in the interval of p, and the latest topology. It must not wait for the target.
+	Take(p *results.Point) ([]results.NodeSample, results.Topology)
+}
+
+// noSampler is the Sampler for a target whose nodes cannot be observed.
+type noSampler struct{}
+
+func (noSampler) Discover(context.Context, map[string]string) (t results.Topology) { return t }
+func (noSampler) Run(context.Context)                                              {}
+func (noSampler) Take(*results.Point) (_ []results.NodeSample, t results.Topology) { return nil, t }
+
+// announceTopology reports, before the load, the findings that follow from the routes alone. Topics with a count are left
+// out, because no single route describes them.
+func (co *coordinator) announceTopology(ctx context.Context) error {
+	topics := map[string]string{}
+	for _, t := range co.plan.Topics {
+		if t.Count == 0 {
+			topics[t.Name] = co.layout.Name(t.Name)
+		}
+	}
+	t := co.cfg.Sampler.Discover(ctx, topics)
+	for _, g := range co.groups {
+		t.Groups = append(t.Groups, g.describe(co.layout.MembersAtStart(g.spec)))
+	}
+	co.collector.samplers.topology = &t
+	for _, f := range diagnosis.OfTopology(nil, &t) {
+		co.collector.out.show(func() { co.cfg.Notice(f.Message()) })
+	}
+	return nil
+}
+
+func (g *consumerGroup) describe(members int) results.GroupTopology {
+	return results.GroupTopology{
+		Name: g.spec.Name, Topic: g.spec.Topic, Members: members, Threads: max(1, g.spec.Threads),
+		Exclusive: !g.spec.Broadcast && !g.layout.Pops(g.spec), Serial: g.spec.Mode == workloads.Orderly,
+	}
+}
+
+// addNodeSamples completes the point of an interval that has ended. Each finding from a change of the topology becomes an
+// event.
+func (s *samplers) addNodeSamples(p *results.Point) {
+	var t results.Topology
+	p.Samples.Nodes, t = s.target.Take(p)
+	for _, g := range s.groups {
+		t.Groups = append(t.Groups, g.describe(g.size()))
+	}
+	switch {
+	case !s.topologyRecorded: // the first point has the topology from before the load, as the reference for later changes
+		p.Samples.Topology, s.topologyRecorded = s.topology, true
+	case !reflect.DeepEqual(&t, s.topology):
+		for _, f := range diagnosis.OfTopology(s.topology, &t) {
+			p.Events = append(p.Events, results.LiveEvent{AtMillis: p.EndMillis, Kind: results.LiveFinding, Subject: f.Where, Message: f.Message()})
+		}
+		s.topology, p.Samples.Topology = &t, &t
+	}
+}
