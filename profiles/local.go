@@ -244,7 +244,8 @@ func (s *nodeSlot) runInit(ctx context.Context, filter *strings.Replacer) (err e
 		return nil
 	}
 	var out string
-	if s.sandbox.Do(func() { out, err = proc.Run(ctx, s.launch.Init[0], s.launch.Init[1:], s.launch.Env...) }); err != nil {
+	s.sandbox.Do(func() { out, err = proc.Run(ctx, s.launch.Init[0], s.launch.Init[1:], s.launch.Env...) })
+	if err != nil {
 		return i18n.Errorf("preparing the data directory of %s: %w; %s", s.spec.Name, err, proc.Cause(filter.Replace(out)))
 	}
 	return nil

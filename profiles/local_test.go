@@ -186,7 +186,8 @@ func TestStartAndStop(t *testing.T) {
 	if len(nodes) != 2 || nodes[0].Role != RoleNameServer || nodes[1].Role != RoleBroker {
 		t.Fatalf("nodes %+v", nodes)
 	}
-	if temp = filepath.Dir(nodes[1].Data); told != temp || filepath.Dir(temp) != parent {
+	temp = filepath.Dir(nodes[1].Data)
+	if told != temp || filepath.Dir(temp) != parent {
 		t.Errorf("told of %q, data is in %s", told, temp)
 	}
 	if diff := cmp.Diff([]string{nodes[0].Address}, c.NameServers()); diff != "" {

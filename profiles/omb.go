@@ -88,7 +88,8 @@ func (d *ombDecoder) decode() {
 			}
 		}
 	case ombGRPC:
-		if p.Endpoints = d.addresses("grpcEndpoint"); p.Endpoints == nil && d.ErrorCount() == 0 {
+		p.Endpoints = d.addresses("grpcEndpoint")
+		if p.Endpoints == nil && d.ErrorCount() == 0 {
 			d.failf(d.root, "%s needs grpcEndpoint, the HOST:PORT of a proxy", ombGRPC)
 		}
 		p.EndpointProtocol = GRPC

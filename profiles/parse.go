@@ -131,7 +131,8 @@ func (d *decoder) decodeNode(n *yamlNode) []NodeSpec {
 		"conf":     func(n *yamlNode) { spec.Conf = d.path(n) },
 		"address":  func(n *yamlNode) { spec.Address = d.checked(n, CheckAddress) },
 		"replicas": func(n *yamlNode) {
-			if replicas = d.count(n); replicas < 1 || replicas > maxReplicas {
+			replicas = d.count(n)
+			if replicas < 1 || replicas > maxReplicas {
 				d.failf(n, "want 1 to %d replicas", maxReplicas)
 				replicas = 1
 			}

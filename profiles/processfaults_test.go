@@ -97,7 +97,10 @@ func TestKill(t *testing.T) {
 	t.Parallel()
 	const down = 50 * time.Millisecond
 	began := time.Now()
-	checkRestart(t, "node", func(c Cluster) error { began = time.Now(); return fault(t.Context(), c, faults.Kill, "broker-a", down) })
+	checkRestart(t, "node", func(c Cluster) error {
+		began = time.Now()
+		return fault(t.Context(), c, faults.Kill, "broker-a", down)
+	})
 	if took := time.Since(began); took < down {
 		t.Errorf("it was down for %s at most", took)
 	}

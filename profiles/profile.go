@@ -48,11 +48,13 @@ func (p *Profile) ClientOnly() bool {
 
 // SetSharedGroups sets allowSharedGroups: the names of groups with commas between them, true for all, or false.
 func (p *Profile) SetSharedGroups(list string) error {
-	if p.SharedGroups = nil; list == "false" {
+	p.SharedGroups = nil
+	if list == "false" {
 		return nil
 	}
 	for name := range strings.SplitSeq(list, ",") {
-		if name = strings.TrimSpace(name); !groupName.MatchString(name) {
+		name = strings.TrimSpace(name)
+		if !groupName.MatchString(name) {
 			return i18n.Errorf("want the names of consumer groups with commas between them, such as bench,audit")
 		}
 		p.SharedGroups = append(p.SharedGroups, name)

@@ -37,24 +37,51 @@ type targetSetting struct {
 var targetSettings = []targetSetting{
 	{"namesrv", externalTarget, func(p *Profile, value string) error { return setAddresses(&p.NameServers, value) }},
 	{"endpoint", externalTarget, func(p *Profile, value string) error { return setAddresses(&p.Endpoints, value) }},
-	{"cluster", externalTarget, func(p *Profile, value string) error { p.Cluster = value; return nil }},
+	{"cluster", externalTarget, func(p *Profile, value string) error {
+		p.Cluster = value
+		return nil
+	}},
 	{"maxDisk", externalTarget, (*Profile).SetMaxDisk},
 	{"pods.selector", externalTarget, (*Profile).SetPodSelector},
-	{"pods.namespace", externalTarget, func(p *Profile, value string) error { p.Pods.Namespace = value; return nil }},
+	{"pods.namespace", externalTarget, func(p *Profile, value string) error {
+		p.Pods.Namespace = value
+		return nil
+	}},
 	{"provision", externalTarget, func(p *Profile, value string) error {
 		provision, err := parseBool(value)
 		p.Provision = &provision
 		return err
 	}},
 	{"allowSharedGroups", externalTarget, (*Profile).SetSharedGroups},
-	{"durability", anyTarget, func(p *Profile, value string) error { p.Durability = Durability(value); return nil }},
+	{"durability", anyTarget, func(p *Profile, value string) error {
+		p.Durability = Durability(value)
+		return nil
+	}},
 	{"namespace", anyTarget, (*Profile).SetNamespace},
-	{"accessKey", anyTarget, func(p *Profile, value string) error { p.Access.AccessKey = value; return nil }},
-	{"secretKey", anyTarget, func(p *Profile, value string) error { p.Access.SecretKey = value; return nil }},
-	{"tls", anyTarget, func(p *Profile, value string) (err error) { p.Access.TLS, err = parseBool(value); return err }},
-	{"tlsCA", anyTarget, func(p *Profile, value string) error { p.Access.CA = value; return nil }},
-	{"tlsCert", anyTarget, func(p *Profile, value string) error { p.Access.Cert = value; return nil }},
-	{"tlsKey", anyTarget, func(p *Profile, value string) error { p.Access.Key = value; return nil }},
+	{"accessKey", anyTarget, func(p *Profile, value string) error {
+		p.Access.AccessKey = value
+		return nil
+	}},
+	{"secretKey", anyTarget, func(p *Profile, value string) error {
+		p.Access.SecretKey = value
+		return nil
+	}},
+	{"tls", anyTarget, func(p *Profile, value string) (err error) {
+		p.Access.TLS, err = parseBool(value)
+		return err
+	}},
+	{"tlsCA", anyTarget, func(p *Profile, value string) error {
+		p.Access.CA = value
+		return nil
+	}},
+	{"tlsCert", anyTarget, func(p *Profile, value string) error {
+		p.Access.Cert = value
+		return nil
+	}},
+	{"tlsKey", anyTarget, func(p *Profile, value string) error {
+		p.Access.Key = value
+		return nil
+	}},
 	{"maxProcs", startedTarget, func(p *Profile, value string) error {
 		n, err := strconv.Atoi(value)
 		if err != nil || n < 0 {

@@ -141,7 +141,8 @@ func TestAdvertise(t *testing.T) {
 		c := startCluster(t, refbroker.Config{Advertise: advertise})
 		_, port, _ := net.SplitHostPort(c.Brokers()[0].Addr)
 		info := mustInvoke(t, c.NameServer(), protocol.CodeGetBrokerClusterInfo)
-		if want = strings.Replace(want, "PORT", port, 1); !strings.Contains(string(info.Body), `"`+want+`"`) {
+		want = strings.Replace(want, "PORT", port, 1)
+		if !strings.Contains(string(info.Body), `"`+want+`"`) {
 			t.Errorf("%s: the name server has %s, want %s", advertise, info.Body, want)
 		}
 	}

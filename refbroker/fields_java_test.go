@@ -83,7 +83,8 @@ func TestRequestFieldsOfJava(t *testing.T) {
 			if strings.HasPrefix(name, "SendMessage") || name == "ReplyMessage" {
 				known = isSendField(field[1])
 			}
-			if total++; !known {
+			total++
+			if !known {
 				missing[name+"."+field[1]] = true
 			}
 		}

@@ -209,7 +209,8 @@ func (c *Cluster) brokerConfig(name string, replica int) broker.Config {
 	own := broker.DefaultConfig()
 	own.BrokerName, own.NamesrvAddr, own.Hooks = name, c.NameServer(), c.hooks
 	own.BrokerIP1, own.BrokerIP2, own.BindAddress, own.ListenPort = loopback, loopback, loopback, 0
-	if own.StorePathRootDir = filepath.Join(c.cfg.Dir, name); replica > 0 {
+	own.StorePathRootDir = filepath.Join(c.cfg.Dir, name)
+	if replica > 0 {
 		own.StorePathRootDir += "-" + strconv.Itoa(replica)
 	}
 	own.MappedFileSizeCommitLog, own.MappedFileSizeConsumeQueue = 16<<20, 20*10_000

@@ -37,7 +37,8 @@ func popUntil(t *testing.T, c *refbroker.Cluster, handle func(m *protocol.Messag
 		err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			info, err := h.Info(m, "broker-a")
 			ack, done := handle(m)
-			if end = end || done; ack && err == nil {
+			end = end || done
+			if ack && err == nil {
 				mustInvoke(t, master.Addr, protocol.CodeAckMessage, "consumerGroup", "G", "topic", info.Topic("Popped", "G"),
 					"queueId", fmt.Sprint(info.QueueID), "offset", fmt.Sprint(info.QueueOffset), "extraInfo", info.String())
 			}
@@ -64,7 +65,8 @@ func TestPopFailover(t *testing.T) {
 	seen := map[string]bool{}
 	popUntil(t, c, func(m *protocol.Message) (ack, done bool) {
 		seen[string(m.Body)] = true
-		if ack = m.QueueOffset%2 == 0; ack {
+		ack = m.QueueOffset%2 == 0
+		if ack {
 			delete(left, string(m.Body))
 		}
 		return ack, len(seen) == count

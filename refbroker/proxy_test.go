@@ -101,7 +101,8 @@ func receiveOne(t *testing.T, client v2.MessagingServiceClient, topic, group *v2
 		})
 		for err == nil {
 			var resp *v2.ReceiveMessageResponse
-			if resp, err = stream.Recv(); resp.GetMessage() != nil {
+			resp, err = stream.Recv()
+			if resp.GetMessage() != nil {
 				return resp.GetMessage()
 			}
 		}
@@ -168,7 +169,8 @@ func TestPollsOfDepartedConsumer(t *testing.T) {
 			}
 			var canceled atomic.Int32
 			c.Intercept(protocol.CodeCancelPop, func(r *remoting.Request) bool {
-				if canceled.Add(1); remaining > 0 {
+				canceled.Add(1)
+				if remaining > 0 {
 					r.Reply(r.Response())
 				}
 				return remaining > 0
@@ -228,7 +230,8 @@ func TestSuspend(t *testing.T) {
 				if err != nil || changed.GetStatus().GetCode() != v2.Code_OK {
 					t.Fatalf("%v, %v", changed, err)
 				}
-				if m = receiveOne(t, client, topic, group); m.GetSystemProperties().GetDeliveryAttempt() != int32(i+1) {
+				m = receiveOne(t, client, topic, group)
+				if m.GetSystemProperties().GetDeliveryAttempt() != int32(i+1) {
 					t.Errorf("suspend %t: attempt %d, want %d", suspend, m.GetSystemProperties().GetDeliveryAttempt(), i+1)
 				}
 			}

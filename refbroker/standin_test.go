@@ -145,7 +145,10 @@ func TestCheckReady(t *testing.T) {
 		"no broker":        {func(_ *testing.T, c *refbroker.Cluster) error { return c.Kill(c.Brokers()[0].Addr) }, "send to broker-a"},
 		"no proxy":         {func(_ *testing.T, c *refbroker.Cluster) error { return c.StopNode(c.Proxy()) }, "connect to the proxy"},
 		"not registered": {func(t *testing.T, c *refbroker.Cluster) error {
-			c.Intercept(protocol.CodeRegisterBroker, func(r *remoting.Request) bool { r.Error(protocol.RespSystemError, "no"); return true })
+			c.Intercept(protocol.CodeRegisterBroker, func(r *remoting.Request) bool {
+				r.Error(protocol.RespSystemError, "no")
+				return true
+			})
 			return c.Restart(t.Context(), c.NameServer())
 		}, "TOPIC_NOT_EXIST"},
 	} {

@@ -160,8 +160,11 @@ func breakdownChart(l locale.Language, d *results.Diagnosis) *chart.Chart {
 			if at := stageIndexes(p); len(at) != 1 || at[0] < 0 {
 				shade.Style, shade.Opacity, shade.Hatched = joined, 0.15, true
 				joined++
-			} else if shade.Style = at[0]; at[0] >= slices.Index(stages, results.StageDelivery) {
-				shade.Opacity = 0.5 // there are more stages than colours
+			} else {
+				shade.Style = at[0]
+				if at[0] >= slices.Index(stages, results.StageDelivery) {
+					shade.Opacity = 0.5 // there are more stages than colours
+				}
 			}
 			c.Shades = append(c.Shades, shade)
 		}

@@ -126,7 +126,8 @@ func (g runReport) finish(c *chart.Chart, unit chart.Unit) *chart.Chart {
 	hidden := false
 	for i := range c.Series {
 		s := &c.Series[i]
-		if hidden = slices.Contains(g.hidden, s.Label) || s.Label == "" && hidden; hidden {
+		hidden = slices.Contains(g.hidden, s.Label) || s.Label == "" && hidden
+		if hidden {
 			s.Hidden, s.Points = true, nil
 		}
 	}
@@ -136,7 +137,8 @@ func (g runReport) finish(c *chart.Chart, unit chart.Unit) *chart.Chart {
 // finishRates is finish for a chart of rates. After an outage, clients catch up in a burst, which must not flatten the
 // rest of the run. A reader who zooms in sees the burst in full.
 func (g runReport) finishRates(c *chart.Chart, unit chart.Unit) *chart.Chart {
-	if c = g.finish(c, unit); c != nil && !g.Zoomed && len(g.outages(results.Producers))+len(g.outages(results.Consumers)) > 0 {
+	c = g.finish(c, unit)
+	if c != nil && !g.Zoomed && len(g.outages(results.Producers))+len(g.outages(results.Consumers)) > 0 {
 		c.ClipPeaks(g.Lang, unit)
 	}
 	return c
@@ -396,7 +398,10 @@ func writeTrends(w *doc.TextWriter, g runReport) {
 		draw(g.Lang.Sprintf("send p99"), percentile(99), locale.Micros)
 		draw(g.Lang.Sprintf("send max"), percentile(100), locale.Micros)
 	}
-	lags, peak := g.lagSeries(), func(s chart.Series) float64 { _, high := chart.Range([]chart.Series{s}); return high }
+	lags, peak := g.lagSeries(), func(s chart.Series) float64 {
+		_, high := chart.Range([]chart.Series{s})
+		return high
+	}
 	lags = slices.DeleteFunc(lags, func(s chart.Series) bool { return s.Style == chart.Reference })
 	slices.SortStableFunc(lags, func(a, b chart.Series) int { return cmp.Compare(peak(b), peak(a)) })
 	for _, l := range lags[:min(len(lags), 3)] {

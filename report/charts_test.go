@@ -194,7 +194,8 @@ func TestRateChartOfAFailover(t *testing.T) {
 		t.Errorf("the axis ends at %v, and the plan at 1,600/s", c.Y.Max)
 	}
 	wantAll(t, string(c.SVG(chart.Wide, c.Name, true)), "received above the axis, up to 50,000/s", "consumer outage 15.2 s", "producer outage")
-	if g.Zoomed = true; g.rateChart().Y.Max < 50_000 {
+	g.Zoomed = true
+	if g.rateChart().Y.Max < 50_000 {
 		t.Error("zooming does not show the burst")
 	}
 }

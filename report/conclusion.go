@@ -171,7 +171,8 @@ func followBacklog(run *results.Run, first *results.Phase) (highest, last *resul
 	highest, last = first, first
 	i := 1 + slices.IndexFunc(run.Phases, func(p results.Phase) bool { return p.CatchUp == first.CatchUp })
 	for ; i < len(run.Phases) && last.CatchUp.Millis < 0 && run.Phases[i].CatchUp != nil; i++ {
-		if last = &run.Phases[i]; last.CatchUp.Backlog > highest.CatchUp.Backlog {
+		last = &run.Phases[i]
+		if last.CatchUp.Backlog > highest.CatchUp.Backlog {
 			highest = last
 		}
 	}

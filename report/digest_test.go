@@ -165,11 +165,27 @@ func TestLeadingQuestion(t *testing.T) {
 			ordered(r)
 		}, QuestionOutage,
 			"consumers 900 ms cluster 200 ms + client 700 ms; longest of 2 outages: kill broker-a Outage for producers 500 ms"},
-		{func(r *results.Run) { inject(r, restart); ordered(r) }, QuestionOutage, "consumers 400 ms"},
-		{func(r *results.Run) { inject(r, restart); r.Outages = nil }, QuestionOutage, "producers none"},
-		{func(r *results.Run) { inject(r, restart); r.Outages = nil; ordered(r) }, QuestionOrder, "Order violations 3"},
-		{func(r *results.Run) { r.Phases[0].Closed = true; backlog(r, 1000, 0) }, QuestionBacklog, "Time to catch up 2.50 s"},
-		{func(r *results.Run) { r.Phases[0].Closed = true; backlog(r, 600, 400) }, QuestionThroughput, "Throughput 1,000/s"},
+		{func(r *results.Run) {
+			inject(r, restart)
+			ordered(r)
+		}, QuestionOutage, "consumers 400 ms"},
+		{func(r *results.Run) {
+			inject(r, restart)
+			r.Outages = nil
+		}, QuestionOutage, "producers none"},
+		{func(r *results.Run) {
+			inject(r, restart)
+			r.Outages = nil
+			ordered(r)
+		}, QuestionOrder, "Order violations 3"},
+		{func(r *results.Run) {
+			r.Phases[0].Closed = true
+			backlog(r, 1000, 0)
+		}, QuestionBacklog, "Time to catch up 2.50 s"},
+		{func(r *results.Run) {
+			r.Phases[0].Closed = true
+			backlog(r, 600, 400)
+		}, QuestionThroughput, "Throughput 1,000/s"},
 		{func(r *results.Run) {
 			r.Events = []results.Event{{TookMillis: 70, Rewind: &results.Rewind{Queues: 8, Exact: 7, Expected: 9, Replayed: 5}}}
 		}, QuestionRewind, "exactly 7 of 8 5 of 9 messages replayed Time to rewind 70"},

@@ -66,7 +66,8 @@ func (g runReport) histogramChart() *chart.Chart {
 				low, high = min(low, from), max(high, to)
 			}
 		}
-		if c.Series = append(c.Series, tops); !slices.Contains(g.hidden, d.label) {
+		c.Series = append(c.Series, tops)
+		if !slices.Contains(g.hidden, d.label) {
 			c.Shades = append(c.Shades, bars)
 		}
 	}

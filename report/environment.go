@@ -68,7 +68,10 @@ func effectiveSettings(l locale.Language, nodes []results.Node) (all []doc.Code)
 func settingsText(nodes []results.Node) string {
 	common := maps.Clone(nodes[0].Settings)
 	for _, n := range nodes[1:] {
-		maps.DeleteFunc(common, func(k, v string) bool { own, ok := n.Settings[k]; return !ok || own != v })
+		maps.DeleteFunc(common, func(k, v string) bool {
+			own, ok := n.Settings[k]
+			return !ok || own != v
+		})
 	}
 	var b strings.Builder
 	lines := func(settings map[string]string) {
@@ -79,7 +82,10 @@ func settingsText(nodes []results.Node) string {
 	lines(common)
 	for _, n := range nodes {
 		own := maps.Clone(n.Settings)
-		maps.DeleteFunc(own, func(k, _ string) bool { _, shared := common[k]; return shared })
+		maps.DeleteFunc(own, func(k, _ string) bool {
+			_, shared := common[k]
+			return shared
+		})
 		if len(own) > 0 {
 			b.WriteString("\n# " + locale.Clean(n.Name) + "\n")
 			lines(own)

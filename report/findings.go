@@ -18,7 +18,8 @@ func addFindings(d *doc.Digest, recs ...*results.Record) {
 	var limitation i18n.Message
 	for _, rec := range recs {
 		own := &rec.Run.Diagnosis
-		if all = append(all, own.Findings...); len(own.Findings) > 0 && limitation.IsZero() {
+		all = append(all, own.Findings...)
+		if len(own.Findings) > 0 && limitation.IsZero() {
 			limitation = own.Limitation
 		}
 	}

@@ -62,7 +62,8 @@ func TestHeaderFoldsLongLists(t *testing.T) {
 	rest := b.String()
 	for _, want := range []string{"threshold 3", "<summary>8 more", "threshold 4", "threshold 11", "reason 1", "<summary>10 more", "reason 2", "reason 11"} {
 		var found bool
-		if _, rest, found = strings.Cut(rest, want); !found {
+		_, rest, found = strings.Cut(rest, want)
+		if !found {
 			t.Fatalf("%q is missing or out of order", want)
 		}
 	}

@@ -200,7 +200,10 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 		always := metric == "received" || metric == "lost" || metric == "duplicated" ||
 			metric == "outOfOrder" && rec.Run.Coverage("", metric) == results.Checked
 		if !always &&
-			!slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { n, _ := sum.Value(g.Name, metric); return n > 0 }) {
+			!slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool {
+				n, _ := sum.Value(g.Name, metric)
+				return n > 0
+			}) {
 			continue
 		}
 		t.Head = append(t.Head, ledgerLabel(l, metric))

@@ -133,7 +133,8 @@ func deliverySection(g runReport) *doc.Section {
 			add(p, locale.Clean(all[i].Group), &all[i])
 		}
 	}
-	if early = max(early, run.Ledger.Early); known && early > 0 {
+	early = max(early, run.Ledger.Early)
+	if known && early > 0 {
 		s.Caveats = append(s.Caveats, l.Sprintf("%s arrived too early.", l.Plural(early, "message")))
 		if by := results.LatencyOf(g.Histogram(results.LogEarly, nil)); by.Count > 0 {
 			s.Caveats = append(s.Caveats, l.Sprintf("They were early by %s at most, p50 %s, p99 %s.",

@@ -148,7 +148,8 @@ func (g runReport) outageShades(who string, all []outage) (shades []chart.Shade)
 				}
 			}
 		}
-		if s.Label = label + " " + atLeast + locale.Micros(math.Round(sum*1e6)); len(s.Boxes) > 1 {
+		s.Label = label + " " + atLeast + locale.Micros(math.Round(sum*1e6))
+		if len(s.Boxes) > 1 {
 			s.Label = g.Lang.Sprintf("%s in total", s.Label)
 		}
 		if sum > 0 {

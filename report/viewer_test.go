@@ -62,7 +62,8 @@ func writeLongRun(t testing.TB, seconds, messages, brokers int) (dir string) {
 			Lag: map[string]int64{"g": int64(i % 7)}, Nodes: map[string]results.NodePoint{}, Ledger: map[string]int64{"sent": 1, "acked": 1, "received": 1}}
 		for b := range brokers {
 			part, name := op, fmt.Sprint("broker-", b)
-			if part.Count += random.Int64N(9); b == brokers-1 {
+			part.Count += random.Int64N(9)
+			if b == brokers-1 {
 				part.Count, part.Errors = op.Count/2, op.Count/2
 			}
 			p.SetOp(name, results.OpSend, part)

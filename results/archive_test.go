@@ -23,7 +23,8 @@ import (
 type small struct{ room int }
 
 func (s *small) Write(b []byte) (int, error) {
-	if s.room -= len(b); s.room < 0 {
+	s.room -= len(b)
+	if s.room < 0 {
 		return 0, syscall.ENOSPC
 	}
 	return len(b), nil

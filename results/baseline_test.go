@@ -122,7 +122,8 @@ func TestBaselineKeep(t *testing.T) {
 		t.Errorf("kept %+v", now.Metrics)
 	}
 	now = &Baseline{Workload: BaselineWorkload{SHA256: "new"}, Metrics: metrics("b", "c")}
-	if now.InheritFrom(old); len(now.Metrics) != 2 || now.Metrics[0].MinEffect != 0.3 {
+	now.InheritFrom(old)
+	if len(now.Metrics) != 2 || now.Metrics[0].MinEffect != 0.3 {
 		t.Errorf("of another workload, kept %+v", now.Metrics)
 	}
 }

@@ -10,7 +10,10 @@ func balancedRun() *Run {
 	send := Operation{Name: OpSend, Planned: 10, Count: 7, Errors: map[string]int64{"timeout": 1, "SYSTEM_BUSY": 1, "dropped": 1}}
 	receive := Operation{Name: OpReceive, Count: 5, NegativeTime: 1, Latency: Latency{Count: 2}}
 	delivery := Operation{Name: OpDelivery, Count: 2, Latency: Latency{Count: 1}}
-	part := func(o Operation, group, broker string) Operation { o.Group, o.Broker = group, broker; return o }
+	part := func(o Operation, group, broker string) Operation {
+		o.Group, o.Broker = group, broker
+		return o
+	}
 	return &Run{
 		Phases: []Phase{{
 			Name:       "p",

@@ -53,7 +53,8 @@ func (c Counts) Percentiles(qs []float64) (micros []float64, total int64) {
 	for value, n := range c.Buckets {
 		for seen += n; seen >= rank && len(micros) < len(qs); {
 			q := qs[len(micros)]
-			if rank = nearestRank(q, total); total < MinSamples(q) {
+			rank = nearestRank(q, total)
+			if total < MinSamples(q) {
 				micros, rank = append(micros, math.NaN()), 0
 			} else if seen >= rank {
 				micros = append(micros, float64(value))
@@ -82,7 +83,8 @@ func (d *Decoder) Add(encoded []byte, sums ...*Counts) (err error) {
 	} else {
 		err = d.zip.(zlib.Resetter).Reset(from, nil)
 	}
-	if d.raw.Reset(); err == nil {
+	d.raw.Reset()
+	if err == nil {
 		_, err = d.raw.ReadFrom(io.LimitReader(d.zip, maxLogLine))
 	}
 	raw := d.raw.Bytes()
@@ -94,7 +96,8 @@ func (d *Decoder) Add(encoded []byte, sums ...*Counts) (err error) {
 		if size <= 0 || n < -maxBuckets || i >= maxBuckets {
 			return errHistogram
 		}
-		if rest = rest[size:]; n < 0 {
+		rest = rest[size:]
+		if n < 0 {
 			i += -n - 1
 			continue
 		}

@@ -32,7 +32,8 @@ func (f *Follower) Refresh() error {
 		if f.Run, err = ReadRun(f.files, f.Dir); err != nil {
 			return err
 		}
-		if f.Planned = f.Run.Phases; info != nil {
+		f.Planned = f.Run.Phases
+		if info != nil {
 			f.saved = info.ModTime()
 		}
 		f.alignStart()
@@ -46,7 +47,8 @@ func (f *Follower) Refresh() error {
 	lines.Buffer(nil, maxLogLine)
 	for lines.Split(wholeLines); lines.Scan(); { // the scanner stops at a line that is still being written
 		var p Point
-		if f.offset += int64(len(lines.Bytes())) + 1; json.Unmarshal(lines.Bytes(), &p) == nil { // Open reports bad lines
+		f.offset += int64(len(lines.Bytes())) + 1
+		if json.Unmarshal(lines.Bytes(), &p) == nil { // Open reports bad lines
 			f.AddPoint(p)
 			f.sums = sumByPhase(f.sums, []Point{p})
 		}

@@ -64,7 +64,8 @@ func (e *encoder) logLine(base, start, end time.Time, tag string, h *hdrhistogra
 		return nil, err
 	}
 	var b bytes.Buffer
-	if tag = cleanTag(tag); tag != "" {
+	tag = cleanTag(tag)
+	if tag != "" {
 		fmt.Fprintf(&b, "Tag=%s,", tag)
 	}
 	fmt.Fprintf(&b, "%.3f,%.3f,%.3f,%s\n", start.Sub(base).Seconds(), end.Sub(start).Seconds(),
@@ -328,7 +329,8 @@ func (p *Phase) TimedOperations(yield func(*Operation, Timing) bool) {
 				continue
 			}
 			m.Log = BrokerLog(m.Log, o.Broker)
-			if m.Tag = PhaseTag(m.Log, o.Group, p.Name); !yield(o, m) {
+			m.Tag = PhaseTag(m.Log, o.Group, p.Name)
+			if !yield(o, m) {
 				return
 			}
 		}

@@ -172,7 +172,10 @@ func TestReadLogErrors(t *testing.T) {
 		{"base64", good + "1,2,3,!!\n", "line 7: histogram", 1},
 	} {
 		n := 0
-		err := new(Cursor).scan(strings.NewReader(c.text), decoding(func(Interval) error { n++; return nil }))
+		err := new(Cursor).scan(strings.NewReader(c.text), decoding(func(Interval) error {
+			n++
+			return nil
+		}))
 		if n != c.whole || (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
 			t.Errorf("%s: %d intervals, %v", c.name, n, err)
 		}

@@ -41,7 +41,8 @@ func storable[T any](v T) T { return storableValue(reflect.ValueOf(v)).Interface
 
 func storableValue(v reflect.Value) reflect.Value {
 	out := reflect.New(v.Type()).Elem()
-	switch out.Set(v); {
+	out.Set(v)
+	switch {
 	case v.Type() == reflect.TypeFor[time.Time]():
 		out.Set(reflect.ValueOf(v.Interface().(time.Time).UTC()))
 	case v.CanFloat() && (math.IsNaN(v.Float()) || math.IsInf(v.Float(), 0)):

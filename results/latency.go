@@ -136,7 +136,8 @@ func (l *Latency) compute(name string, all []Bucket) {
 	}
 	var us *int64
 	for rank, enough := l.rank(q); enough && us == nil && len(all) > 0; all = all[1:] {
-		if rank -= all[0].Count; rank <= 0 {
+		rank -= all[0].Count
+		if rank <= 0 {
 			us = new(all[0].highest())
 		}
 	}

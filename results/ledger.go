@@ -369,7 +369,10 @@ const (
 // (""). A name without a rule of its own is treated as a check of deliveries.
 func (r *Run) Coverage(group, metric string) Coverage {
 	l := &r.Ledger
-	count := func(name string) int64 { n, _ := l.Value(group, name); return n }
+	count := func(name string) int64 {
+		n, _ := l.Value(group, name)
+		return n
+	}
 	groups := slices.DeleteFunc(slices.Clone(l.Groups), func(g GroupLedger) bool { return group != "" && g.Name != group })
 	switch {
 	case l.ConsumesOnly && (!slices.Contains(ConsumerOnlyCounts, metric) || metric == KindCorrupt && l.Identified+l.Corrupt == 0):

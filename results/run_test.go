@@ -140,7 +140,8 @@ func TestSchemaRejects(t *testing.T) {
 		if err := json.Unmarshal(body, &m); err != nil {
 			t.Fatal(err)
 		}
-		if m[c.path] = json.RawMessage(c.value); c.value == "" {
+		m[c.path] = json.RawMessage(c.value)
+		if c.value == "" {
 			delete(m, c.path)
 		}
 		bad, err := json.Marshal(m)

@@ -52,7 +52,8 @@ var addedLater = map[string][]string{
 // The test is not parallel, so that the others read the updated file.
 func TestSchemaIsGenerated(t *testing.T) {
 	want, err := json.MarshalIndent(generateSchema(t), "", "  ")
-	if want = append(want, '\n'); err == nil && *update {
+	want = append(want, '\n')
+	if err == nil && *update {
 		err = os.WriteFile(schemaFile, want, 0o644)
 	}
 	if err != nil {

@@ -79,7 +79,8 @@ func (r *Record) readTimeline() {
 // AddPoint appends an interval to the timeline of a run in progress. It joins earlier points to stay within maxPoints.
 func (r *Record) AddPoint(p Point) {
 	p.Samples = Samples{}
-	if r.Points = append(r.Points, p); tooMany(r.Points) {
+	r.Points = append(r.Points, p)
+	if tooMany(r.Points) {
 		r.Points = halvePoints(r.Points)
 	}
 }

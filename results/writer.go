@@ -226,7 +226,8 @@ func replaceFile(path string, body []byte, synced bool) error {
 	if err != nil {
 		return withPath(err, path)
 	}
-	if _, err = f.Write(body); synced {
+	_, err = f.Write(body)
+	if synced {
 		err = errors.Join(err, f.Sync())
 	}
 	err = errors.Join(err, f.Chmod(0o644), f.Close())

@@ -18,7 +18,8 @@ func (d *decoder) readArrivals(o *object, length time.Duration) []Arrivals {
 		return nil
 	}
 	path := o.pathTo("arrivals")
-	if d.messageSize = defaultSize; len(d.plan.Producers) > 0 {
+	d.messageSize = defaultSize
+	if len(d.plan.Producers) > 0 {
 		d.messageSize = d.plan.Producers[0].Size.Mean()
 	}
 	if n.Kind == scalarNode {
@@ -153,7 +154,8 @@ func (d *decoder) readRate(n *node, path, key string) (v float64) {
 	} else {
 		v = d.readQuantity(n, path, key, rates, 0, 0, maxRate)
 	}
-	if v *= d.plan.Intensity; v > maxRate {
+	v *= d.plan.Intensity
+	if v > maxRate {
 		d.Report(n.At, path, i18n.Sprintf("with `intensity` %g this is %s; at most %s is possible", d.plan.Intensity, formatRate(v),
 			formatRate(maxRate)), i18n.None)
 	}

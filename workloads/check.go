@@ -83,7 +83,10 @@ func (d *decoder) checkLoad(root *node) {
 	case measured < 1:
 		d.Report(at, "phases", i18n.Sprintf("there is nothing to measure: no message is sent outside the warm-up"),
 			i18n.Sprintf("give a phase `arrivals`, for example `arrivals: 500/s`"))
-	case d.plan.Intensity != 1 && !slices.ContainsFunc(d.plan.Phases, func(p Phase) bool { mean, _ := p.ScalableRates(); return mean > 0 }):
+	case d.plan.Intensity != 1 && !slices.ContainsFunc(d.plan.Phases, func(p Phase) bool {
+		mean, _ := p.ScalableRates()
+		return mean > 0
+	}):
 		d.Report(at, "phases", i18n.Sprintf("`intensity` multiplies rates, and no phase has one"),
 			i18n.Sprintf("leave it out; it does not change `max`, closed loops or traces of single arrivals"))
 	case length > maxPhase:
@@ -204,7 +207,8 @@ func (d *decoder) checkThreshold(t Threshold, c position) {
 
 // explainUnmeasurable returns an error message if t could not be checked even with longer phases.
 func (d *decoder) explainUnmeasurable(t Threshold) (message, hint i18n.Message) {
-	if message, hint = d.plan.explainMissing(t); !message.IsZero() {
+	message, hint = d.plan.explainMissing(t)
+	if !message.IsZero() {
 		return message, hint
 	}
 	for _, p := range d.plan.Phases {

@@ -48,7 +48,8 @@ func Completions(workload string, path []string) (keys, values []string) {
 
 // alternatives returns a schema with all of its alternatives and parts. It leaves out variables, which fit anywhere.
 func alternatives(schema *schemaNode) []*schemaNode {
-	if schema = resolveRef(schema); schema == nil || len(schema.keys) == 0 || schema == definition("variable") {
+	schema = resolveRef(schema)
+	if schema == nil || len(schema.keys) == 0 || schema == definition("variable") {
 		return nil
 	}
 	forms := []*schemaNode{schema}

@@ -213,7 +213,8 @@ func SelectedTags(expression string) []string {
 	}
 	tags := []string{}
 	for tag := range strings.SplitSeq(expression, "||") {
-		if tag = TrimTag(tag); tag != "" {
+		tag = TrimTag(tag)
+		if tag != "" {
 			tags = append(tags, tag)
 		}
 	}

@@ -53,7 +53,8 @@ type Content struct {
 func (d *decoder) readContent(o *object, p *Producer) {
 	kind, f := d.readVariant(o, "content", "random")
 	c := &p.Content
-	switch c.Kind = ContentKind(kind); c.Kind {
+	c.Kind = ContentKind(kind)
+	switch c.Kind {
 	case ContentCompressible:
 		c.Ratio = f.quantity("ratio", shares, defaultRatio, minRatio, 1)
 	case ContentJSON:
@@ -99,7 +100,8 @@ func (d *decoder) readTemplate(o, f *object, p *Producer) {
 	case "template":
 		text, n = f.text(key)
 	case "path":
-		if _, n = f.text(key); n != nil {
+		_, n = f.text(key)
+		if n != nil {
 			text, p.Content.Path = string(d.readContentFile(f, n)), n.Text
 		}
 	default:

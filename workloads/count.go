@@ -104,7 +104,8 @@ func (ph *Phase) apportion() {
 	total, sum, given := sumPlanned(ph.Arrivals, ph.Duration), 0., int64(0)
 	for i := range ph.Arrivals {
 		a := &ph.Arrivals[i]
-		if sum += a.Planned(ph.Duration); total > 0 {
+		sum += a.Planned(ph.Duration)
+		if total > 0 {
 			a.Messages = int64(math.Round(sum/total*float64(ph.Messages))) - given
 		}
 		given += a.Messages

@@ -200,7 +200,8 @@ func (r timeSampler) weighted(values []Weighted) float64 {
 	}
 	at := r.Float64() * sum
 	for _, v := range values {
-		if at -= v.Weight; at < 0 {
+		at -= v.Weight
+		if at < 0 {
 			return v.Value
 		}
 	}

@@ -22,7 +22,8 @@ func (d *decoder) readProducers(o *object) {
 	})
 	n := o.fields["producers"]
 	absent := n == nil || n.Kind == nullNode || n.Kind == mapNode && len(n.Entries) == 0
-	if d.consumesOnly = absent && describesOnlyConsumers(o); absent && !d.consumesOnly {
+	d.consumesOnly = absent && describesOnlyConsumers(o)
+	if absent && !d.consumesOnly {
 		d.plan.Producers = []Producer{d.readProducer(defaultProducer, "producers."+defaultProducer, &node{At: o.at})}
 	}
 }
@@ -51,7 +52,8 @@ func (d *decoder) readProducer(name, path string, n *node) Producer {
 	if name := o.word("compression", "none", choices("producer", "compression")...); name != "none" {
 		p.Compression = Compression(name)
 	}
-	if p.CompressFrom = int(o.quantity("compressFrom", sizes, 0, MinSize, MaxSize)); o.has("compressFrom") && p.Compression == "" {
+	p.CompressFrom = int(o.quantity("compressFrom", sizes, 0, MinSize, MaxSize))
+	if o.has("compressFrom") && p.Compression == "" {
 		o.reject("compressFrom", i18n.Sprintf("`compressFrom` needs an algorithm"), i18n.Sprintf("write `compression: zlib`, or leave it out"))
 	}
 	d.applyDefaults(o, &p)

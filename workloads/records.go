@@ -56,7 +56,8 @@ func (d *decoder) readRecords(o, f *object, p *Producer) {
 	} else {
 		return
 	}
-	if c.Path = n.Text; err == nil && len(c.Records) == 0 {
+	c.Path = n.Text
+	if err == nil && len(c.Records) == 0 {
 		err = i18n.Errorf("it has no message")
 	}
 	if err != nil {
@@ -146,7 +147,8 @@ func (d *decoder) readDirectory(name string) (records []Record, err error) {
 		if e.Type().IsRegular() {
 			body, err = readRegular(filepath.Join(dir, e.Name()), left+1)
 		}
-		switch left -= int64(len(body)); {
+		left -= int64(len(body))
+		switch {
 		case err != nil:
 			return nil, i18n.Errorf("%s cannot be read: %s", quote(e.Name()), errorWithoutPath(err))
 		case len(body) == 0:
@@ -182,7 +184,8 @@ func splitRecords(data []byte, kind ContentKind) (records []Record, err error) {
 				return nil, i18n.Errorf("line %d: %w", number, err)
 			}
 		}
-		if records = append(records, r); len(records) > maxRecords {
+		records = append(records, r)
+		if len(records) > maxRecords {
 			return nil, errTooManyRecords
 		}
 	}
@@ -216,7 +219,8 @@ func (r *Record) Check() error {
 	isValid := func(s string) bool { return !strings.ContainsAny(s, "\x01\x02") }
 	size := len(r.Key) + len(r.Tag)
 	for _, p := range r.Properties {
-		if size += len(p.Name) + len(p.Value) + 2; IsSystemProperty(p.Name) {
+		size += len(p.Name) + len(p.Value) + 2
+		if IsSystemProperty(p.Name) {
 			return i18n.Errorf("%s is a system property of RocketMQ", quote(p.Name))
 		} else if p.Name == "" || p.Value == "" || !isValid(p.Name) || !isValid(p.Value) {
 			return i18n.Errorf("the name or value of a property is empty, or has the byte 1 or 2")

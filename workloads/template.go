@@ -72,7 +72,8 @@ func ParseTemplate(text string) ([]Segment, error) {
 
 func (s *Segment) parsePlaceholder(text string) error {
 	name, arguments, _ := strings.Cut(strings.TrimSpace(text[2:len(text)-2]), " ")
-	switch s.Field = Field(name); {
+	s.Field = Field(name)
+	switch {
 	case s.Field == FieldRandom:
 		if !s.parseBounds(strings.Fields(arguments)) {
 			return i18n.Errorf("%s needs the lowest and the highest number, of at most 15 digits, as in `{{random 1 100}}` or `{{random 0.01 99.99}}`", quote(text))

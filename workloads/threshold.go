@@ -84,7 +84,8 @@ func (d *decoder) readThresholdList(a thresholdList) {
 		o := d.newObject(item, path, i18n.None)
 		if item.Kind == mapNode {
 			o = d.object(item, path, i18n.Sprintf("a threshold"), "thresholdWithOptions")
-			if item = o.required("threshold", i18n.Sprintf("for example `- {threshold: lost == 0, abortOnFail: true}`")); item == nil {
+			item = o.required("threshold", i18n.Sprintf("for example `- {threshold: lost == 0, abortOnFail: true}`"))
+			if item == nil {
 				continue
 			}
 		}
@@ -137,7 +138,8 @@ func (d *decoder) readThreshold(n *node, path, phase string) (Threshold, bool) {
 			i18n.Sprintf("for example `rush.send.p99 <= 50ms` or `lost == 0`"))
 		return t, false
 	}
-	if t.Cmp = m[2]; !slices.Contains(comparisons, t.Cmp) {
+	t.Cmp = m[2]
+	if !slices.Contains(comparisons, t.Cmp) {
 		right := map[string]string{"=": "==", "=<": "<=", "=>": ">=", "!": "!="}[t.Cmp]
 		d.Report(d.subSpan(n, 0, m[2]), path, i18n.Sprintf("%s is not a comparison", quote(t.Cmp)),
 			i18n.Sprintf("did you mean `%s`?", right))

@@ -105,7 +105,8 @@ func (d *decoder) checkTopicCounts(root *node) {
 	queues := 0
 	for _, t := range d.plan.Topics {
 		at, path := spanOf(root, "topics", t.Name), "topics."+t.Name
-		if queues += t.TotalQueues(); queues > MaxQueues {
+		queues += t.TotalQueues()
+		if queues > MaxQueues {
 			lower := i18n.Sprintf("`count` or `queues`")
 			if d.omb {
 				lower = i18n.Sprintf("`topics` or `partitionsPerTopic`")
@@ -129,7 +130,8 @@ func (d *decoder) checkTopicCounts(root *node) {
 func (d *decoder) checkClientQueues(root *node) {
 	total := 0
 	exceeds := func(section, name, topic string, clients int) bool {
-		if total += clients * d.plan.TopicOf(topic).TotalQueues(); total > maxClientQueues {
+		total += clients * d.plan.TopicOf(topic).TotalQueues()
+		if total > maxClientQueues {
 			d.Report(spanOf(root, section, name), section+"."+name,
 				i18n.Sprintf("producers and members together would keep track of %s queues; at most %s are possible",
 					formatCount(float64(total)), formatCount(maxClientQueues)),

@@ -56,7 +56,8 @@ func (t *traceReader) read(file io.Reader) error {
 		_, _ = r.Discard(len(start)) // they are in the buffer
 	}
 	start, _ := r.Peek(64) // a shorter file is no error here, and the next read repeats any other
-	if t.isJSON = strings.HasPrefix(strings.TrimSpace(string(start)), "{"); t.isJSON {
+	t.isJSON = strings.HasPrefix(strings.TrimSpace(string(start)), "{")
+	if t.isJSON {
 		return t.readPrometheus(r)
 	}
 	return t.readCSV(r)
@@ -143,7 +144,8 @@ func (t *traceReader) addLine(line int, text string) (more bool, err error) {
 func findSeparator(line string) rune {
 	quoted := false
 	for _, r := range line {
-		if quoted = quoted != (r == '"'); !quoted && strings.ContainsRune(",;\t", r) {
+		quoted = quoted != (r == '"')
+		if !quoted && strings.ContainsRune(",;\t", r) {
 			return r
 		}
 	}
@@ -151,7 +153,8 @@ func findSeparator(line string) rune {
 }
 
 func splitColumns(line string, comma rune) (columns []string, err error) {
-	if columns = strings.Split(line, string(comma)); strings.Contains(line, `"`) {
+	columns = strings.Split(line, string(comma))
+	if strings.Contains(line, `"`) {
 		r := csv.NewReader(strings.NewReader(line))
 		r.Comma, r.LazyQuotes, r.TrimLeadingSpace = comma, true, comma != '\t'
 		if columns, err = r.Read(); err != nil {
@@ -166,14 +169,16 @@ func splitColumns(line string, comma rune) (columns []string, err error) {
 
 // chooseColumn finds the values among n columns.
 func (t *traceReader) chooseColumn(n int) error {
-	switch t.index = n - 1; {
+	t.index = n - 1
+	switch {
 	case t.column == "" && n <= 2:
 	case t.headings == nil:
 		return i18n.Errorf("the file has %d columns and no headings; add a line with headings, and name one as `column`", n)
 	case t.column == "":
 		return i18n.Errorf("the file has several series; name one as `column`; %s", oneOf(t.headings[1:]))
 	default:
-		if t.index = slices.Index(t.headings[1:], t.column) + 1; t.index == 0 {
+		t.index = slices.Index(t.headings[1:], t.column) + 1
+		if t.index == 0 {
 			return i18n.Errorf("there is no column %s", quote(t.column))
 		}
 	}
@@ -197,7 +202,8 @@ func (t *traceReader) addRow(line int, columns []string) (more bool, err error) 
 	} else if row.seconds < t.last {
 		return false, i18n.Errorf("%s is before the time above it", quote(columns[0]))
 	}
-	if t.last = row.seconds; !row.hasValue {
+	t.last = row.seconds
+	if !row.hasValue {
 		return t.yield(row)
 	}
 	if t.index >= len(columns) {

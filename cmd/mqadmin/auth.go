@@ -217,7 +217,8 @@ func deleteACL(c *invocation) error {
 	}
 	resources := strings.Split(c.options["r"], ",")
 	for i, r := range resources {
-		if resources[i] = protocol.Trim(r); !resourcePattern.MatchString(resources[i]) {
+		resources[i] = protocol.Trim(r)
+		if !resourcePattern.MatchString(resources[i]) {
 			return usagef("-r %s: want Topic:NAME, Group:BEGIN*, Cluster:* or *, separated by commas", c.options["r"])
 		}
 	}

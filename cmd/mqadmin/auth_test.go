@@ -81,10 +81,16 @@ func fakeAuthBroker(t *testing.T) string {
 				r.Reply(resp)
 			})
 		}
-		put := func(key string, body []byte) []byte { kept[key] = bytes.Clone(body); return nil }
+		put := func(key string, body []byte) []byte {
+			kept[key] = bytes.Clone(body)
+			return nil
+		}
 		handle(kind.create, put)
 		handle(kind.update, put)
-		handle(kind.drop, func(key string, _ []byte) []byte { delete(kept, key); return nil })
+		handle(kind.drop, func(key string, _ []byte) []byte {
+			delete(kept, key)
+			return nil
+		})
 		handle(kind.get, func(key string, _ []byte) []byte { return kept[key] })
 		handle(kind.list, func(string, []byte) []byte {
 			var all [][]byte

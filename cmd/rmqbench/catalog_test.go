@@ -286,7 +286,8 @@ func formatArguments(format string) (all []int) {
 		if m[0] == "%%" {
 			continue
 		}
-		if next++; m[1] != "" {
+		next++
+		if m[1] != "" {
 			next, _ = strconv.Atoi(strings.Trim(m[1], "[]"))
 		}
 		all = append(all, next)

@@ -39,7 +39,10 @@ func serveCluster(t *testing.T, dir string) (signals chan<- os.Signal, ended <-c
 		signals: func() (<-chan os.Signal, func()) { return events, func() {} },
 		exit:    func(int) { t.Error("the process was ended under its commands") },
 	}
-	go func() { code <- s.main(t.Context()); close(over) }()
+	go func() {
+		code <- s.main(t.Context())
+		close(over)
+	}()
 	t.Cleanup(func() {
 		select {
 		case events <- os.Interrupt:

@@ -47,7 +47,8 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 	if err := json.Unmarshal([]byte(stdout), &decoded); err != nil || decoded.Workload.Name != hostile {
 		t.Errorf("JSON has the name %q: %v", decoded.Workload.Name, err)
 	}
-	if stdout, _, _ = execute(t, "export", run, "--format", "openmetrics"); strings.Contains(stdout, `\u`) {
+	stdout, _, _ = execute(t, "export", run, "--format", "openmetrics")
+	if strings.Contains(stdout, `\u`) {
 		t.Error(`OpenMetrics has no escape \u`)
 	}
 	archive, _, _ := execute(t, "export", run, "--format", "archive", "--out", "/dev/stdout")

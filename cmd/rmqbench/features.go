@@ -70,7 +70,8 @@ func (s *state) features(f *runFlags) error {
 	for i := 0; i < len(jobs) && err == nil; i++ {
 		var target *results.FeatureTarget
 		logs := filepath.Join(f.out, fmt.Sprintf("%d-%s", i+1, jobs[i].Profile.Name))
-		if target, err = jobs[i].Features(ctx, logs); target != nil {
+		target, err = jobs[i].Features(ctx, logs)
+		if target != nil {
 			table.Targets = append(table.Targets, *target)
 		}
 	}

@@ -111,7 +111,8 @@ type fileOrStdout string
 const noFile = "FILE"
 
 func (f *fileOrStdout) Set(file string) error {
-	if *f = fileOrStdout(file); file == noFile {
+	*f = fileOrStdout(file)
+	if file == noFile {
 		*f = toStdout
 	}
 	return nil

@@ -146,7 +146,10 @@ func (s *state) writeGate(g *gate.Gate, f *gateFlags) error {
 			return i18n.Errorf("writing the job summary: %w", err)
 		}
 	}
-	markdown := func(w io.Writer) error { _, err := io.WriteString(w, g.Markdown()); return err }
+	markdown := func(w io.Writer) error {
+		_, err := io.WriteString(w, g.Markdown())
+		return err
+	}
 	for _, out := range []struct {
 		flag, file string
 		write      func(io.Writer) error

@@ -201,7 +201,8 @@ func (t *interleavedSeries) openRuns(j *runner.Job, rounds int) (all []*results.
 func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []i18n.Message) {
 	for _, r := range round.Results {
 		if !r.Kept && slices.Contains(t.jobs, r.Job) {
-			if t.made++; r.Noisy {
+			t.made++
+			if r.Noisy {
 				t.noisy++
 			}
 		}

@@ -33,7 +33,10 @@ func TestPipesAndLinksAreNotReplaced(t *testing.T) {
 	for name, write := range map[string]func() error{
 		"gate": func() error { return replaceGenerated(pipe, writeAll) },
 		"export": func() error {
-			return new(state).writeNewFile(pipe, func(w io.Writer) error { _, err := io.WriteString(w, "all"); return err })
+			return new(state).writeNewFile(pipe, func(w io.Writer) error {
+				_, err := io.WriteString(w, "all")
+				return err
+			})
 		},
 	} {
 		if err := write(); err != nil {
@@ -48,7 +51,10 @@ func TestPipesAndLinksAreNotReplaced(t *testing.T) {
 		}
 	}
 	var out strings.Builder
-	err = (&state{stdout: &out}).writeNewFile("/dev/stdout", func(w io.Writer) error { _, err := io.WriteString(w, "all"); return err })
+	err = (&state{stdout: &out}).writeNewFile("/dev/stdout", func(w io.Writer) error {
+		_, err := io.WriteString(w, "all")
+		return err
+	})
 	if err != nil || out.String() != "all" {
 		t.Errorf("standard output has %q, %v", out.String(), err)
 	}

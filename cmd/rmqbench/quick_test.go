@@ -39,7 +39,8 @@ func TestQuickShotPlan(t *testing.T) {
 		c.Name != "bench" || c.Topic != "orders" || c.Members != 3 || p.Name != "quick" {
 		t.Errorf("%v messages in the plan\n%s", n, p.Summary())
 	}
-	if p, _, _ = dryRunOf(t, nil, "--group", "none"); len(p.Consumers) != 0 || p.Phases[0].Duration != 10*time.Second {
+	p, _, _ = dryRunOf(t, nil, "--group", "none")
+	if len(p.Consumers) != 0 || p.Phases[0].Duration != 10*time.Second {
 		t.Errorf("without a group:\n%s", p.Summary())
 	}
 }

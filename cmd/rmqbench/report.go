@@ -29,7 +29,8 @@ func newReport(s *state) *cobra.Command {
 		ValidArgsFunction: completeRuns,
 		RunE: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				if args = []string{latestRun()}; args[0] == "" {
+				args = []string{latestRun()}
+				if args[0] == "" {
 					return usagef(
 						"there is no run in %s or the current directory: name the directory of one, or make one with `rmqbench run smoke.yaml`",
 						results.DefaultRoot)

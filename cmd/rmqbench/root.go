@@ -67,7 +67,8 @@ func newRoot(s *state) *cobra.Command {
 		"`LANGUAGE` of reports, help and messages: en or zh (default from LC_ALL or LANG)", s.setLanguage)
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		e, unknown := errors.AsType[*pflag.NotExistError](err)
-		if err = parserError(err); unknown {
+		err = parserError(err)
+		if unknown {
 			if before := cmd.Flags().Args(); len(before) > 0 && cmd.HasSubCommands() { // the flag is that of a mistyped command
 				return unknownCommand(cmd, before)
 			}

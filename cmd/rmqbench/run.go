@@ -72,7 +72,8 @@ func newRun(s *state) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err = s.runOrCompare(cmd, workload, f); len(args) == 0 {
+			err = s.runOrCompare(cmd, workload, f)
+			if len(args) == 0 {
 				return explainMissingName(err)
 			}
 			return err
@@ -215,7 +216,8 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 	if f.fleet.distributed() {
 		lines = append(lines, i18n.Sprintf("Generators: %d (%s)", f.fleet.generators, f.fleet.on))
 	}
-	if lines = slices.Concat(lines, describeCommands(j.Profile), j.Warnings); j.Unchecked != nil {
+	lines = slices.Concat(lines, describeCommands(j.Profile), j.Warnings)
+	if j.Unchecked != nil {
 		lines = append(lines, i18n.MessageOf(j.Unchecked))
 	}
 	const curveHeight = 10 // lines

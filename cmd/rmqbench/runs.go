@@ -39,7 +39,8 @@ func openRuns(args []string) (recs []*results.Record, skipped int, err error) {
 		}
 		paths, superseded := []string{arg}, 0 // a file, which should be an archive
 		if dir != "" && !isArchive(arg) {
-			if paths, superseded = runner.Find(dir); len(paths) == 0 {
+			paths, superseded = runner.Find(dir)
+			if len(paths) == 0 {
 				return nil, 0, noRunIn(dir)
 			}
 		}

@@ -196,7 +196,8 @@ func TestUnsavedResultIsPrinted(t *testing.T) {
 		Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}}},
 	}}
 	p.RunEnded(runner.Result{Record: rec, Err: errors.New("disk full")})
-	if p.summarize(); exitCode(p.worst) != exitFailed || !strings.Contains(p.s.summary, "4,321") {
+	p.summarize()
+	if exitCode(p.worst) != exitFailed || !strings.Contains(p.s.summary, "4,321") {
 		t.Errorf("%v; the summary: %s", p.worst, p.s.summary)
 	}
 }

@@ -120,7 +120,10 @@ func (i *interrupts) runCleanup(signals <-chan os.Signal) {
 		return
 	}
 	over := make(chan struct{})
-	go func() { last(); close(over) }()
+	go func() {
+		last()
+		close(over)
+	}()
 	select {
 	case <-over:
 		return

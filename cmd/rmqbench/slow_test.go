@@ -308,7 +308,8 @@ func TestFeaturesOfExternalCluster(t *testing.T) {
 			return err
 		}
 		text, err := os.ReadFile(path)
-		if tables++; strings.Contains(string(text), "rmqbench-") {
+		tables++
+		if strings.Contains(string(text), "rmqbench-") {
 			t.Errorf("something is left in %s", text)
 		}
 		return err

@@ -39,7 +39,8 @@ func newUI(s *state) *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error {
 			dir := results.DefaultRoot // it may not exist until the first run
 			if len(args) > 0 {
-				if dir = resolveRunDir(args[0]); dir == "" {
+				dir = resolveRunDir(args[0])
+				if dir == "" {
 					return usagef("%s is not a directory; give one with runs, such as %s", args[0], results.DefaultRoot)
 				}
 			}

@@ -65,9 +65,12 @@ func (s *Scanner) Object(f func(key string)) error {
 			key, s.i = alias(b[1:end]), s.i+end+2
 		} else if s.consume('}') {
 			return nil
-		} else if key = s.key(); !s.consume(':') {
-			s.Fail()
-			break
+		} else {
+			key = s.key()
+			if !s.consume(':') {
+				s.Fail()
+				break
+			}
 		}
 		f(key)
 		if !s.failed && !s.consume(',') && s.peek() != '}' {
@@ -266,7 +269,8 @@ func (s *Scanner) quoted() []byte {
 			w, i = w+1, i+6
 		default:
 			s.i = i
-			if w += s.escape(w); s.failed {
+			w += s.escape(w)
+			if s.failed {
 				return nil
 			}
 			i = s.i
@@ -355,7 +359,8 @@ func Integers[T int32 | int64](s *Scanner, limit int) (all []T) {
 	}
 	for !s.failed && !s.consume(']') {
 		n := s.Int64()
-		if all = append(all, T(n)); len(all) > limit || int64(T(n)) != n || !s.consume(',') && s.peek() != ']' {
+		all = append(all, T(n))
+		if len(all) > limit || int64(T(n)) != n || !s.consume(',') && s.peek() != ']' {
 			s.Fail()
 		}
 	}

@@ -157,7 +157,8 @@ func (l *converter) object(depth int, to target) {
 	element, cost := to.element(), ElementCost(to.t)
 	l.out = append(l.out, '{')
 	for more, first := false, true; l.next('}', &more); first = false {
-		if l.charge(cost); first { // a map allocates eight entries at once
+		l.charge(cost)
+		if first { // a map allocates eight entries at once
 			l.values += 5
 			l.charge(4 * cost)
 		}
@@ -252,19 +253,22 @@ func (l *converter) appendQuoted(text []byte) {
 		}
 	}
 	l.grown += escapes
-	if l.charge(int64(escapes)); l.err == nil {
+	l.charge(int64(escapes))
+	if l.err == nil {
 		l.out = AppendString(l.out, alias(text))
 	}
 }
 
 // objectKey turns a key that is an object or a list into a string.
 func (l *converter) objectKey(depth int) {
-	if l.keys++; l.keys > maxKeyDepth {
+	l.keys++
+	if l.keys > maxKeyDepth {
 		l.fail("objects as keys nested too deep")
 		return
 	}
 	start := len(l.out)
-	if l.value(depth+1, target{}); l.err == nil {
+	l.value(depth+1, target{})
+	if l.err == nil {
 		text := bytes.Clone(l.out[start:])
 		l.out = l.out[:start]
 		l.appendQuoted(text)
@@ -489,7 +493,8 @@ func (a *Budget) Take(n int64) error {
 	if a == nil {
 		return nil
 	}
-	if *a -= Budget(n); *a < 0 {
+	*a -= Budget(n)
+	if *a < 0 {
 		return errBudget
 	}
 	return nil

@@ -22,7 +22,8 @@ const (
 // notConverted returns Java's message for a string that cannot be parsed as kind k.
 func notConverted(s string, k kind) string {
 	if k == double {
-		if s = javaTrim(s); s == "" {
+		s = javaTrim(s)
+		if s == "" {
 			return "empty String"
 		}
 	}

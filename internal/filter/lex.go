@@ -197,7 +197,8 @@ func (l *lexer) scanNumber(t *token) {
 		t.end = skipExponent(l.text, skipDigits(l.text, digits+1), 'e')
 		return
 	}
-	if t.end = skipExponent(l.text, digits, 'e'); t.end > digits {
+	t.end = skipExponent(l.text, digits, 'e')
+	if t.end > digits {
 		return
 	}
 	t.kind = tokInteger

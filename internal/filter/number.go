@@ -112,8 +112,11 @@ func floatEnd(s string) int {
 	var end int
 	if len(s) > 1 && s[0] == '0' && s[1]|0x20 == 'x' {
 		end = hexEnd(s)
-	} else if end = mantissaEnd(s, 0, isDigit); end > 0 {
-		end = skipExponent(s, end, 'e')
+	} else {
+		end = mantissaEnd(s, 0, isDigit)
+		if end > 0 {
+			end = skipExponent(s, end, 'e')
+		}
 	}
 	if end < 0 || end < len(s)-1 || end == len(s)-1 && !strings.ContainsRune("fFdD", rune(s[end])) {
 		return -1

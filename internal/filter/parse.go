@@ -40,7 +40,8 @@ func must(err *Error) {
 func catch(parse func()) (err *Error) {
 	defer func() {
 		r := recover()
-		if err, _ = r.(*Error); r != nil && err == nil {
+		err, _ = r.(*Error)
+		if r != nil && err == nil {
 			panic(r)
 		}
 	}()
@@ -93,7 +94,8 @@ const (
 // nested consumes a token that opens a level of nesting, and parses what it contains.
 func (p *parser) nested(cost int, parse func() operand) operand {
 	p.consume()
-	if p.depth += cost; p.depth > maxDepth {
+	p.depth += cost
+	if p.depth > maxDepth {
 		panic(&Error{stackOverflow})
 	}
 	o := parse()
@@ -144,7 +146,8 @@ func (p *parser) equality() operand {
 func (p *parser) isNull() (not bool) {
 	second := p.peekToken(1)
 	p.consume()
-	if not = second.kind == tokNot; not {
+	not = second.kind == tokNot
+	if not {
 		p.consume()
 	} else if second.kind != tokNull {
 		panic(p.unexpected(second, setOf(tokNot, tokNull)))
@@ -241,7 +244,8 @@ func (p *parser) checkPlusOperand(plus token) {
 		panic(p.unexpected(plus, unaryTokens))
 	}
 	must(err)
-	if p.checkedUpTo = trial.at; trial.n > 0 {
+	p.checkedUpTo = trial.at
+	if trial.n > 0 {
 		p.checkedUpTo = trial.ahead[0].start
 	}
 }

@@ -228,7 +228,8 @@ func randomExpressions(n int, seed uint64) queries {
 		for i, want := range outputs {
 			want.count(counts)
 			if got := ourResult(properties, expressions[i]); got != want {
-				if wrong++; wrong <= 20 {
+				wrong++
+				if wrong <= 20 {
 					t.Errorf("%q\n got %q\nwant %q", expressions[i], got, want)
 				}
 			}

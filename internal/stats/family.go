@@ -248,7 +248,8 @@ func CompareExtremes(samples [][]float64, base, other int, o Options) Effect {
 	pairs := float64(len(samples)*(len(samples)-1)) / 2
 	e.Detectable = minDetectableChange(e, o.MinEffect, o.Confidence, normalQuantile(1-o.alpha()/2/pairs))
 	if e.Result.Differs() {
-		if e.P = rangePValue(samples, o); e.P > o.alpha() {
+		e.P = rangePValue(samples, o)
+		if e.P > o.alpha() {
 			e.Result = Inconclusive
 		}
 	}

@@ -131,7 +131,8 @@ func (r *Reader) checkEncoding(whole Span, data []byte) bool {
 		r.Report(whole, "", i18n.Sprintf("the file is not text"), i18n.Sprintf("a %s is a YAML file; is this the right one?", r.Noun))
 	case !utf8.Valid(data):
 		for c, n := utf8.DecodeRune(data); c != utf8.RuneError || n > 1; c, n = utf8.DecodeRune(data) {
-			if at.Column++; c == '\n' {
+			at.Column++
+			if c == '\n' {
 				at.Line, at.Column = at.Line+1, 1
 			}
 			data = data[n:]

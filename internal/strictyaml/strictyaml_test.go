@@ -14,7 +14,8 @@ func TestScripts(t *testing.T) {
 		if root := r.ParseFile("f", []byte(text)); root == nil || root.Get("run").Text != want {
 			t.Errorf("%q: got %v and %v, want %q", text, root, r.Errors(), want)
 		}
-		if r = new(Reader); r.ParseFile("f", []byte(text)) != nil || r.ErrorCount() != 1 {
+		r = new(Reader)
+		if r.ParseFile("f", []byte(text)) != nil || r.ErrorCount() != 1 {
 			t.Errorf("%q without Scripts: %d errors, want 1", text, r.ErrorCount())
 		}
 	}

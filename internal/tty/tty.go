@@ -63,12 +63,14 @@ func Truncate(s string, n int) string {
 	var b strings.Builder
 	escape := false
 	for _, r := range s {
-		if escape = escape || r == '\x1b'; escape {
+		escape = escape || r == '\x1b'
+		if escape {
 			b.WriteRune(r)
 			escape = r != 'm'
 			continue
 		}
-		if n -= i18n.RuneWidth(r); n < 1 {
+		n -= i18n.RuneWidth(r)
+		if n < 1 {
 			break
 		}
 		b.WriteRune(r)
@@ -98,7 +100,8 @@ func TruncateMiddle(name string, n int) string {
 func Width(s string) int {
 	n, escape := 0, false
 	for _, r := range s {
-		if escape = escape || r == '\x1b'; escape {
+		escape = escape || r == '\x1b'
+		if escape {
 			escape = r != 'm'
 			continue
 		}

@@ -145,11 +145,13 @@ func (d *Distribution) findJava(ctx context.Context, minMajor int) error {
 		return i18n.Errorf("%w: %s -version failed: %w", ErrNoJava, d.Java, err)
 	}
 	for line := range strings.Lines(out) { // "Picked up JAVA_TOOL_OPTIONS" may come first
-		if d.JVM = strings.TrimSpace(line); javaVersionPattern.MatchString(line) {
+		d.JVM = strings.TrimSpace(line)
+		if javaVersionPattern.MatchString(line) {
 			break
 		}
 	}
-	if d.Major = javaMajor(out); d.Major > 0 && d.Major < minMajor {
+	d.Major = javaMajor(out)
+	if d.Major > 0 && d.Major < minMajor {
 		return i18n.Errorf("%w: %s is Java %d; install a JDK, %d or newer, and set JAVA_HOME", ErrNoJava, d.Java, d.Major, minMajor)
 	}
 	return nil

@@ -118,7 +118,8 @@ func (d *Distribution) ReadSchema() (Schema, error) {
 		}
 	}
 	for role, main := range mainClasses {
-		if main = strings.ReplaceAll(main, ".", "/"); classes[main] == nil {
+		main = strings.ReplaceAll(main, ".", "/")
+		if classes[main] == nil {
 			continue
 		}
 		if schema[role], err = classes.settingsOf(role, main); err != nil {

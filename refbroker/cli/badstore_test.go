@@ -116,7 +116,10 @@ var rejectedStores = []struct {
 	make func(*badStore)
 	want string
 }{
-	{"short log file without a checkpoint", func(b *badStore) { b.write(firstLog, "short"); b.removeCheckpoint() },
+	{"short log file without a checkpoint", func(b *badStore) {
+		b.write(firstLog, "short")
+		b.removeCheckpoint()
+	},
 		"ROOT/" + firstLog + " has 5 bytes, but mappedFileSizeCommitLog is 16384; set mappedFileSizeCommitLog to the size that the files were created with, extend the file with truncate -s if it has lost its end, or move it away if it does not belong to this store"},
 	{"another mappedFileSizeCommitLog", func(b *badStore) { b.conf += "mappedFileSizeCommitLog=32768\n" },
 		"ROOT/" + firstLog + " has 16384 bytes, but mappedFileSizeCommitLog is 32768; set mappedFileSizeCommitLog to the size"},
@@ -128,9 +131,15 @@ var rejectedStores = []struct {
 		"ROOT/commitlog/notes.txt does not belong here: files in this directory are named by their 20-digit offset; move it away"},
 	{"foreign file in a queue", func(b *badStore) { b.write("consumequeue/Orders/1/.swp", strings.Repeat("x", 1000)) },
 		"ROOT/consumequeue/Orders/1/.swp does not belong here: files in this directory are named by their 20-digit offset; move it away"},
-	{"short queue file without a checkpoint", func(b *badStore) { b.write(firstQueue, "x"); b.removeCheckpoint() },
+	{"short queue file without a checkpoint", func(b *badStore) {
+		b.write(firstQueue, "x")
+		b.removeCheckpoint()
+	},
 		"ROOT/" + firstQueue + " has 1 bytes, but mappedFileSizeConsumeQueue is 1000; set mappedFileSizeConsumeQueue"},
-	{"log file missing without a checkpoint", func(b *badStore) { b.remove(secondLog); b.removeCheckpoint() },
+	{"log file missing without a checkpoint", func(b *badStore) {
+		b.remove(secondLog)
+		b.removeCheckpoint()
+	},
 		"ROOT/" + secondLog + " is missing between 00000000000000000000 and 00000000000000032768; restore it from a backup, or move away the files on one side of the gap"},
 	{"queue file missing without a checkpoint", func(b *badStore) {
 		b.removeCheckpoint()
@@ -141,19 +150,40 @@ var rejectedStores = []struct {
 		b.remove("config/topics.json.bak")
 	},
 		"config file cannot be read and there is no topics.json.bak: ROOT/config/topics.json:"},
-	{"unreadable topics.json and .bak", func(b *badStore) { b.write("config/topics.json", "{"); b.write("config/topics.json.bak", "}") },
+	{"unreadable topics.json and .bak", func(b *badStore) {
+		b.write("config/topics.json", "{")
+		b.write("config/topics.json.bak", "}")
+	},
 		"repair one of them, or remove both to start without their content"},
-	{"root is a file", func(b *badStore) { b.remove(""); b.write("", "x") },
+	{"root is a file", func(b *badStore) {
+		b.remove("")
+		b.write("", "x")
+	},
 		"ROOT: not a directory; remove what is in the way, or set storePathRootDir"},
-	{"commitlog is a file", func(b *badStore) { b.remove("commitlog"); b.write("commitlog", "x") },
+	{"commitlog is a file", func(b *badStore) {
+		b.remove("commitlog")
+		b.write("commitlog", "x")
+	},
 		"ROOT/commitlog: not a directory; remove what is in the way"},
-	{"index is a file", func(b *badStore) { b.remove("index"); b.write("index", "x") },
+	{"index is a file", func(b *badStore) {
+		b.remove("index")
+		b.write("index", "x")
+	},
 		"ROOT/index: not a directory; remove what is in the way"},
-	{"consumequeue is a file", func(b *badStore) { b.remove("consumequeue"); b.write("consumequeue", "x") },
+	{"consumequeue is a file", func(b *badStore) {
+		b.remove("consumequeue")
+		b.write("consumequeue", "x")
+	},
 		"ROOT/consumequeue: not a directory; remove what is in the way"},
-	{"checkpoint is a directory", func(b *badStore) { b.remove("checkpoint"); b.write("checkpoint/x", "x") },
+	{"checkpoint is a directory", func(b *badStore) {
+		b.remove("checkpoint")
+		b.write("checkpoint/x", "x")
+	},
 		"ROOT/checkpoint: is a directory; remove what is in the way"},
-	{"lock is a directory", func(b *badStore) { b.remove("lock"); b.write("lock/x", "x") },
+	{"lock is a directory", func(b *badStore) {
+		b.remove("lock")
+		b.write("lock/x", "x")
+	},
 		"ROOT/lock: is a directory; remove what is in the way"},
 	{"all paths of the log are read-only", func(b *badStore) {
 		b.conf += "storePathCommitLog=" + b.path("commitlog") + "\nreadOnlyCommitLogStorePaths=" + b.path("commitlog") + "\n"
@@ -219,9 +249,15 @@ func TestDamagedStoreStarts(t *testing.T) {
 			[]string{"consume queue is damaged", "file=ROOT/" + firstQueue, "rebuilding its later units"}},
 		{"no index", func(b *badStore) { b.remove("index") }, []string{"rebuilding it from the whole commit log", "dir=ROOT/index"}},
 		{"no log", func(b *badStore) { b.remove("commitlog") }, []string{"THE COMMIT LOG IS GONE", "set storePathCommitLog", "kept=ROOT/cut/"}},
-		{"unreadable topics.json with .bak", func(b *badStore) { b.write("config/topics.json", "{"); b.write("config/topics.json.bak", "{}") },
+		{"unreadable topics.json with .bak", func(b *badStore) {
+			b.write("config/topics.json", "{")
+			b.write("config/topics.json.bak", "{}")
+		},
 			[]string{"ROOT/config/topics.json", "using its other copy"}},
-		{"checkpoint of nonsense", func(b *badStore) { b.write("checkpoint", strings.Repeat("\x7f", 4096)); b.write("abort", "1") }, []string{"store recovered"}},
+		{"checkpoint of nonsense", func(b *badStore) {
+			b.write("checkpoint", strings.Repeat("\x7f", 4096))
+			b.write("abort", "1")
+		}, []string{"store recovered"}},
 		{"empty last log file", func(b *badStore) { b.write("commitlog/00000000000000049152", "") }, nil},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -323,7 +359,8 @@ func (b *badStore) wantOutput(code, wantCode int, text string, want ...string) {
 		b.t.Errorf("exit code %d, want %d", code, wantCode)
 	}
 	for _, w := range want {
-		if w = strings.ReplaceAll(w, "ROOT", b.root); !strings.Contains(text, w) {
+		w = strings.ReplaceAll(w, "ROOT", b.root)
+		if !strings.Contains(text, w) {
 			b.t.Errorf("does not say %q", w)
 		}
 	}

@@ -81,11 +81,15 @@ func startNodeUntil(t *testing.T, sign string, args ...string) *node {
 	}()
 	lines := bufio.NewScanner(out)
 	for lines.Scan() {
-		if n.ready = lines.Text(); strings.Contains(n.ready, sign) {
+		n.ready = lines.Text()
+		if strings.Contains(n.ready, sign) {
 			break
 		}
 	}
-	n.stop = func() int { cancel(); return <-code }
+	n.stop = func() int {
+		cancel()
+		return <-code
+	}
 	if !strings.Contains(n.ready, sign) {
 		t.Fatalf("node %v ended: %d, %s", args, n.stop(), n.stderr)
 	}

@@ -148,7 +148,8 @@ type topicDeclaration struct{ name, messageType string }
 func parseTopics(items []string) (topics []topicDeclaration, _ error) {
 	for _, item := range items {
 		name, kind, _ := strings.Cut(strings.TrimSpace(item), ":")
-		if kind = cmp.Or(strings.ToUpper(kind), messageTypes[0]); !slices.Contains(messageTypes, kind) {
+		kind = cmp.Or(strings.ToUpper(kind), messageTypes[0])
+		if !slices.Contains(messageTypes, kind) {
 			return nil, usagef("--topics has %q, want NAME or NAME:TYPE with one of the types %s", item, strings.Join(messageTypes, ", "))
 		}
 		if slices.ContainsFunc(topics, func(t topicDeclaration) bool { return t.name == name }) {
@@ -166,8 +167,11 @@ func parseGroups(items []string) (groups []protocol.SubscriptionGroupConfig, _ e
 		for _, option := range parts[1:] {
 			if retries, err := strconv.ParseUint(option, 10, 31); err == nil {
 				group.RetryMaxTimes = int32(retries)
-			} else if group.ConsumeMessageOrderly = true; !strings.EqualFold(option, "FIFO") {
-				return nil, usagef("--groups has %q, want NAME[:FIFO][:RETRIES], such as billing:2", item)
+			} else {
+				group.ConsumeMessageOrderly = true
+				if !strings.EqualFold(option, "FIFO") {
+					return nil, usagef("--groups has %q, want NAME[:FIFO][:RETRIES], such as billing:2", item)
+				}
 			}
 		}
 		if slices.ContainsFunc(groups, func(g protocol.SubscriptionGroupConfig) bool { return g.GroupName == group.GroupName }) {

@@ -137,7 +137,8 @@ func TestDevUsualPorts(t *testing.T) {
 			return out == fmt.Sprintf("refbroker: %s is in use; stop the process that listens there, or use --free-ports\n", l.Addr()) && l.Close() == nil
 		}
 		before := len(listeners)
-		if listeners = slices.DeleteFunc(listeners, named); code != exitUsage || len(listeners) == before {
+		listeners = slices.DeleteFunc(listeners, named)
+		if code != exitUsage || len(listeners) == before {
 			t.Fatalf("exit code %d, %q", code, out)
 		}
 	}

@@ -63,7 +63,10 @@ func defaultConfig(role string) (cfg any, check func() error) {
 		return &c, c.Check
 	case "namesrv":
 		c := namesrv.DefaultConfig()
-		return &c, func() error { _, err := c.Nodes.Credentials(); return err }
+		return &c, func() error {
+			_, err := c.Nodes.Credentials()
+			return err
+		}
 	}
 	return &struct{}{}, func() error { return fmt.Errorf("there is no role %q", role) }
 }

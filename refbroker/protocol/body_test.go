@@ -122,7 +122,8 @@ func TestDataVersion(t *testing.T) {
 			t.Errorf("%v against %v: %d", v, tt.o, got)
 		}
 	}
-	if v.Next(3, 77); v != (DataVersion{3, 77, 6}) {
+	v.Next(3, 77)
+	if v != (DataVersion{3, 77, 6}) {
 		t.Errorf("next is %v", v)
 	}
 }

@@ -87,13 +87,34 @@ func TestBadFramesAreRejected(t *testing.T) {
 		"too many fields":        frameOf(long, ""),
 		"skipped value open":     frameOf(`{"x":[[[`, ""),
 		"binary cut short":       binaryHeader(func(h []byte) []byte { return h[:20] }),
-		"binary remark too long": binaryHeader(func(h []byte) []byte { h[13] = 0x7f; return h }),
-		"binary remark negative": binaryHeader(func(h []byte) []byte { h[13] = 0xff; return h }),
-		"binary remark to end":   binaryHeader(func(h []byte) []byte { h[16] = byte(len(h) - 17); return h }),
-		"binary fields too long": binaryHeader(func(h []byte) []byte { h[21]++; return h }),
-		"binary key too long":    binaryHeader(func(h []byte) []byte { h[22], h[23] = 0x7f, 0xff; return h }),
-		"binary value too long":  binaryHeader(func(h []byte) []byte { h[27] = 0xff; return h }),
-		"binary field in half":   binaryHeader(func(h []byte) []byte { h[21]--; return h[:len(h)-1] }),
+		"binary remark too long": binaryHeader(func(h []byte) []byte {
+			h[13] = 0x7f
+			return h
+		}),
+		"binary remark negative": binaryHeader(func(h []byte) []byte {
+			h[13] = 0xff
+			return h
+		}),
+		"binary remark to end": binaryHeader(func(h []byte) []byte {
+			h[16] = byte(len(h) - 17)
+			return h
+		}),
+		"binary fields too long": binaryHeader(func(h []byte) []byte {
+			h[21]++
+			return h
+		}),
+		"binary key too long": binaryHeader(func(h []byte) []byte {
+			h[22], h[23] = 0x7f, 0xff
+			return h
+		}),
+		"binary value too long": binaryHeader(func(h []byte) []byte {
+			h[27] = 0xff
+			return h
+		}),
+		"binary field in half": binaryHeader(func(h []byte) []byte {
+			h[21]--
+			return h[:len(h)-1]
+		}),
 	}
 	for name, frame := range tests {
 		t.Run(name, func(t *testing.T) {

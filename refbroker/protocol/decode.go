@@ -161,7 +161,8 @@ func decodeJSONHeader(b []byte, c *Command) error {
 		case "remark":
 			c.Remark = s.Text()
 		case "extFields":
-			if fields = s.IsObject(); fields {
+			fields = s.IsObject()
+			if fields {
 				decodeJSONFields(&s, c)
 			}
 		default:

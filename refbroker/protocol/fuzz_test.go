@@ -145,7 +145,10 @@ func FuzzProperties(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, properties, name string) {
 		all := map[string]string{}
-		EachProperty(properties, func(n, v string) bool { all[n] = v; return true })
+		EachProperty(properties, func(n, v string) bool {
+			all[n] = v
+			return true
+		})
 		want, there := all[name]
 		if got, ok := Property(properties, name); got != want || ok != there {
 			t.Fatalf("Property %q %v, EachProperty %q %v", got, ok, want, there)
@@ -154,7 +157,10 @@ func FuzzProperties(f *testing.F) {
 			return
 		}
 		after := map[string]string{}
-		EachProperty(RemoveProperty(properties, name), func(n, v string) bool { after[n] = v; return true })
+		EachProperty(RemoveProperty(properties, name), func(n, v string) bool {
+			after[n] = v
+			return true
+		})
 		delete(all, name)
 		if !maps.Equal(all, after) {
 			t.Fatalf("without %q: %q, want %q", name, after, all)

@@ -101,8 +101,11 @@ func TestMessageToolsDoNotAllocate(t *testing.T) {
 	buf := make([]byte, 0, 4096)
 	batch := AppendBatchItem(AppendBatchItem(nil, 1, m.Body, m.Properties), 2, m.Body, "")
 	tests := map[string]func(){
-		"append":                func() { buf = AppendMessage(buf[:0], &m) },
-		"append and crc":        func() { buf = AppendMessageCRC(buf[:0], &m); SealMessageCRC(buf) },
+		"append": func() { buf = AppendMessage(buf[:0], &m) },
+		"append and crc": func() {
+			buf = AppendMessageCRC(buf[:0], &m)
+			SealMessageCRC(buf)
+		},
 		"property":              func() { Property(m.Properties, PropTags) },
 		"append property":       func() { buf = AppendProperty(buf[:0], "k", "v") },
 		"tags code":             func() { _ = TagsCode("TagA") },

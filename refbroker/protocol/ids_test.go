@@ -128,7 +128,11 @@ func TestProperties(t *testing.T) {
 	for _, tt := range tests {
 		var got []pair
 		last := map[string]string{}
-		EachProperty(tt.properties, func(n, v string) bool { got = append(got, pair{n, v}); last[n] = v; return true })
+		EachProperty(tt.properties, func(n, v string) bool {
+			got = append(got, pair{n, v})
+			last[n] = v
+			return true
+		})
 		if diff := cmp.Diff(tt.want, got); diff != "" {
 			t.Errorf("%s: %s", tt.name, diff)
 		}
@@ -140,7 +144,10 @@ func TestProperties(t *testing.T) {
 		}
 	}
 	calls := 0
-	EachProperty("a\x011\x02b\x012\x02", func(string, string) bool { calls++; return false })
+	EachProperty("a\x011\x02b\x012\x02", func(string, string) bool {
+		calls++
+		return false
+	})
 	if calls != 1 {
 		t.Errorf("EachProperty went on for %d calls", calls)
 	}

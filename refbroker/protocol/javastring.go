@@ -64,7 +64,8 @@ func SplitTags(expression string) []string { return SplitList(expression, "||") 
 // SplitList returns the trimmed items between the separators, without empty ones.
 func SplitList(list, separator string) (items []string) {
 	for item := range strings.SplitSeq(list, separator) {
-		if item = Trim(item); item != "" {
+		item = Trim(item)
+		if item != "" {
 			items = append(items, item)
 		}
 	}

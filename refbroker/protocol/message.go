@@ -437,7 +437,10 @@ func DecodeBatch(b []byte, f func(flag int32, body []byte, properties string) er
 // BatchCount returns how many messages a batch holds, or an error if body is not a batch.
 func BatchCount(body []byte) (int, error) {
 	n := 0
-	err := DecodeBatch(body, func(int32, []byte, string) error { n++; return nil })
+	err := DecodeBatch(body, func(int32, []byte, string) error {
+		n++
+		return nil
+	})
 	return n, err
 }
 

@@ -106,23 +106,65 @@ func TestPatchMessage(t *testing.T) {
 func TestBadRecordsAreRejected(t *testing.T) {
 	t.Parallel()
 	tests := map[string]func(b []byte) []byte{
-		"empty":                   func([]byte) []byte { return nil },
-		"cut by one":              func(b []byte) []byte { return b[:len(b)-1] },
-		"size zero":               func(b []byte) []byte { b[2], b[3] = 0, 0; return b },
-		"size negative":           func(b []byte) []byte { b[0] = 0x80; return b },
-		"size one less":           func(b []byte) []byte { b[3]--; return b },
-		"size one more":           func(b []byte) []byte { b[3]++; return append(b, 0) },
-		"blank":                   func(b []byte) []byte { binary.BigEndian.PutUint32(b[4:], MagicBlank); return b },
-		"V2 magic, V1 bytes":      func(b []byte) []byte { binary.BigEndian.PutUint32(b[4:], MagicV2); return b },
-		"IPv6 bits, IPv4 bytes":   func(b []byte) []byte { b[39] |= 0x30; return b },
-		"port of 17 bits":         func(b []byte) []byte { b[53] = 1; return b },
-		"body negative":           func(b []byte) []byte { b[84] = 0xff; return b },
-		"body too long":           func(b []byte) []byte { b[87]++; return b },
-		"topic negative":          func(b []byte) []byte { b[93] = 0x80; return b },
-		"properties too long":     func(b []byte) []byte { b[96]++; return b },
-		"properties negative":     func(b []byte) []byte { b[95] = 0x80; return b },
-		"only the size is there":  func(b []byte) []byte { return b[:4] },
-		"ends before body length": func(b []byte) []byte { b[3] = 84; return b[:84] },
+		"empty":      func([]byte) []byte { return nil },
+		"cut by one": func(b []byte) []byte { return b[:len(b)-1] },
+		"size zero": func(b []byte) []byte {
+			b[2], b[3] = 0, 0
+			return b
+		},
+		"size negative": func(b []byte) []byte {
+			b[0] = 0x80
+			return b
+		},
+		"size one less": func(b []byte) []byte {
+			b[3]--
+			return b
+		},
+		"size one more": func(b []byte) []byte {
+			b[3]++
+			return append(b, 0)
+		},
+		"blank": func(b []byte) []byte {
+			binary.BigEndian.PutUint32(b[4:], MagicBlank)
+			return b
+		},
+		"V2 magic, V1 bytes": func(b []byte) []byte {
+			binary.BigEndian.PutUint32(b[4:], MagicV2)
+			return b
+		},
+		"IPv6 bits, IPv4 bytes": func(b []byte) []byte {
+			b[39] |= 0x30
+			return b
+		},
+		"port of 17 bits": func(b []byte) []byte {
+			b[53] = 1
+			return b
+		},
+		"body negative": func(b []byte) []byte {
+			b[84] = 0xff
+			return b
+		},
+		"body too long": func(b []byte) []byte {
+			b[87]++
+			return b
+		},
+		"topic negative": func(b []byte) []byte {
+			b[93] = 0x80
+			return b
+		},
+		"properties too long": func(b []byte) []byte {
+			b[96]++
+			return b
+		},
+		"properties negative": func(b []byte) []byte {
+			b[95] = 0x80
+			return b
+		},
+		"only the size is there": func(b []byte) []byte { return b[:4] },
+		"ends before body length": func(b []byte) []byte {
+			b[3] = 84
+			return b[:84]
+		},
 	}
 	for name, edit := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -157,7 +199,10 @@ func TestDecodeMessages(t *testing.T) {
 		b = AppendMessage(b, &m)
 	}
 	var offsets []int64
-	collect := func(m *Message) error { offsets = append(offsets, m.QueueOffset); return nil }
+	collect := func(m *Message) error {
+		offsets = append(offsets, m.QueueOffset)
+		return nil
+	}
 	if err := DecodeMessages(b, collect); err != nil {
 		t.Fatal(err)
 	}
@@ -217,14 +262,32 @@ func TestBatch(t *testing.T) {
 func TestBadBatchesAreRejected(t *testing.T) {
 	t.Parallel()
 	tests := map[string]func(b []byte) []byte{
-		"cut":                 func(b []byte) []byte { return b[:len(b)-1] },
-		"size zero":           func(b []byte) []byte { b[3] = 0; return b },
-		"size negative":       func(b []byte) []byte { b[0] = 0xff; return b },
-		"size one less":       func(b []byte) []byte { b[3]--; return b },
-		"body negative":       func(b []byte) []byte { b[16] = 0xff; return b },
-		"body too long":       func(b []byte) []byte { b[19] += 20; return b },
-		"properties too long": func(b []byte) []byte { b[24]++; return b },
-		"header only":         func(b []byte) []byte { return b[:10] },
+		"cut": func(b []byte) []byte { return b[:len(b)-1] },
+		"size zero": func(b []byte) []byte {
+			b[3] = 0
+			return b
+		},
+		"size negative": func(b []byte) []byte {
+			b[0] = 0xff
+			return b
+		},
+		"size one less": func(b []byte) []byte {
+			b[3]--
+			return b
+		},
+		"body negative": func(b []byte) []byte {
+			b[16] = 0xff
+			return b
+		},
+		"body too long": func(b []byte) []byte {
+			b[19] += 20
+			return b
+		},
+		"properties too long": func(b []byte) []byte {
+			b[24]++
+			return b
+		},
+		"header only": func(b []byte) []byte { return b[:10] },
 	}
 	for name, edit := range tests {
 		b := edit(AppendBatchItem(nil, 1, []byte("abc"), "K\x01v\x02"))
@@ -282,7 +345,8 @@ func TestPropertyChecksum(t *testing.T) {
 			b[50], b[at] = b[50]^1, b[at]^1
 		}
 		got.Properties = strings.ReplaceAll("k\x01v\x02"+got.Properties, "\x02\x02\x02", "\x02") // as Java stores it again
-		if got.Properties = strings.ReplaceAll(got.Properties, "\x02\x02", "\x02"); VerifyMessageCRC(AppendMessage(nil, &got)) != CRCForeign {
+		got.Properties = strings.ReplaceAll(got.Properties, "\x02\x02", "\x02")
+		if VerifyMessageCRC(AppendMessage(nil, &got)) != CRCForeign {
 			t.Error("a copied checksum is taken for damage")
 		}
 	}

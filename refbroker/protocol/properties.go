@@ -90,7 +90,8 @@ func Property(properties, name string) (value string, ok bool) {
 		if at < 0 {
 			break
 		}
-		if from += at; from == 0 || properties[from-1] == pairEnd {
+		from += at
+		if from == 0 || properties[from-1] == pairEnd {
 			pair, _ := cutAt(properties[from:], pairEnd)
 			if n, v := cutAt(pair, nameEnd); n == name && v != "" {
 				value, ok = v, true

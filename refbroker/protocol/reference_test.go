@@ -115,7 +115,8 @@ func referenceJSONHeader(b []byte, c *Command) error {
 		case "remark":
 			c.Remark = s.Text()
 		case "extFields":
-			if fields = s.IsObject(); fields {
+			fields = s.IsObject()
+			if fields {
 				if c.Fields == nil {
 					c.Fields = Fields{}
 				}

@@ -49,7 +49,8 @@ func TestSign(t *testing.T) {
 			"again": func(c *Command) { c.Fields = append(c.Fields, Field{"z", "other"}) },
 		} {
 			c := sent(t, who.Sign(plain))
-			if change(c); c.SignedWith(right) {
+			change(c)
+			if c.SignedWith(right) {
 				t.Errorf("%s was changed", what)
 			}
 		}
@@ -68,7 +69,8 @@ func TestSignature(t *testing.T) {
 	}
 	c.Fields = append(c.Fields, Field{FieldUniqueKeyQuery, "true"})
 	for version, want := range map[int32]bool{lastWithUniqueKeyFlag: true, lastWithUniqueKeyFlag + 1: false} {
-		if c.Version = version; c.SignedWith(NewSecret("secret")) != want {
+		c.Version = version
+		if c.SignedWith(NewSecret("secret")) != want {
 			t.Errorf("version %d: signed %t", version, !want)
 		}
 	}
@@ -99,11 +101,17 @@ func TestBoundSignature(t *testing.T) {
 	t.Parallel()
 	secret := NewSecret("secret")
 	for name, change := range map[string]func(*Command){
-		"another code":    func(c *Command) { c.Code = CodeAuthListUser },
-		"another key":     func(c *Command) { c.Fields[slices.Index(c.Fields, Field{"topic", "ab"})].Key = "username" },
-		"a split value":   func(c *Command) { c.Fields.Set("topic", "a"); c.Fields.Set("username", "b") },
-		"value into body": func(c *Command) { c.Fields.Set("topic", "a"); c.Body = []byte("b") },
-		"an empty field":  func(c *Command) { c.Fields.Set("filter", "") },
+		"another code": func(c *Command) { c.Code = CodeAuthListUser },
+		"another key":  func(c *Command) { c.Fields[slices.Index(c.Fields, Field{"topic", "ab"})].Key = "username" },
+		"a split value": func(c *Command) {
+			c.Fields.Set("topic", "a")
+			c.Fields.Set("username", "b")
+		},
+		"value into body": func(c *Command) {
+			c.Fields.Set("topic", "a")
+			c.Body = []byte("b")
+		},
+		"an empty field": func(c *Command) { c.Fields.Set("filter", "") },
 		"no binding": func(c *Command) {
 			binding, _ := c.Fields.Get(fieldBinding)
 			c.Fields.Set(fieldBinding, "")
@@ -118,7 +126,8 @@ func TestBoundSignature(t *testing.T) {
 			if _, ok := c.BoundAt(); ok != bound || !c.SignedWith(secret) {
 				t.Fatalf("bound %t: %q is not accepted as it is", bound, c.Fields)
 			}
-			if change(&c); c.SignedWith(secret) == bound {
+			change(&c)
+			if c.SignedWith(secret) == bound {
 				t.Errorf("%s, bound %t: accepted is %t", name, bound, bound)
 			}
 		}

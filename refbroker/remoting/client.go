@@ -260,7 +260,8 @@ func (cl *Client) openConns() []*Conn {
 func (cl *Client) sweepLoop() {
 	for pause := clientTick; task.Sleep(cl.stop, pause); {
 		var next time.Duration
-		if pause, next = cl.sweep(time.Now()); next > pause {
+		pause, next = cl.sweep(time.Now())
+		if next > pause {
 			select {
 			case <-time.After(next - pause):
 			case <-cl.shortCall:
@@ -274,7 +275,8 @@ func (cl *Client) sweepLoop() {
 // the time after which one is needed.
 func (cl *Client) sweep(t time.Time) (pause, next time.Duration) {
 	all, now := cl.openConns(), clockTime(t)
-	if next = maxClientTick; cl.opts.Idle > 0 {
+	next = maxClientTick
+	if cl.opts.Idle > 0 {
 		next = min(next, cl.opts.Idle/8)
 	}
 	earliest := now + int64(next)

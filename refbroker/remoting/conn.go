@@ -207,7 +207,8 @@ func (c *Conn) attach(nc net.Conn) error {
 	c.addrs.Store(&connAddrs{peer: peer, remote: peer, local: addrPort(nc.LocalAddr())})
 	switch nc := nc.(type) {
 	case *net.TCPConn:
-		if c.raw, _ = nc.SyscallConn(); c.raw != nil && c.target != "" {
+		c.raw, _ = nc.SyscallConn()
+		if c.raw != nil && c.target != "" {
 			setUserTimeout(c.raw)
 		}
 	case vnet.UserTimeoutSetter:

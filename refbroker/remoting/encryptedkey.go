@@ -188,7 +188,8 @@ func derivePKCS12(purpose byte, password string, salt []byte, iterations, size i
 		for range iterations - 1 {
 			sum = sha1.Sum(sum[:])
 		}
-		if out = append(out, sum[:]...); len(out) >= size {
+		out = append(out, sum[:]...)
+		if len(out) >= size {
 			return out[:size]
 		}
 		step := repeatToBlocks(sum[:])

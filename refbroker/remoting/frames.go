@@ -129,7 +129,8 @@ func (f *frameReader) readRest(frame []byte, n, size int) ([]byte, error) {
 			frame = grown
 		}
 		m, err := f.read(frame[n:])
-		if n += m; err != nil && n < size {
+		n += m
+		if err != nil && n < size {
 			return nil, unexpectedEOF(err)
 		}
 	}

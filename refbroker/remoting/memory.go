@@ -122,7 +122,8 @@ func (r *Request) reserveDecoded() error {
 	if header > maxRequestHeader {
 		return fmt.Errorf("the header has %d bytes, at most %d are allowed", header, maxRequestHeader)
 	}
-	if n += r.DecodedCost(header); n == 0 {
+	n += r.DecodedCost(header)
+	if n == 0 {
 		return nil
 	}
 	if err := r.Conn.reserve(n); err != nil {

@@ -126,7 +126,8 @@ func (o *output) makeRoom(n int) {
 		part.release = func() { chunks.Put((*[chunkSize]byte)(full[:chunkSize])) }
 	}
 	o.addPart(part)
-	if o.buf = nil; n <= chunkSize { // a larger request gets a buffer of its own size
+	o.buf = nil
+	if n <= chunkSize { // a larger request gets a buffer of its own size
 		o.buf = chunks.Get().(*[chunkSize]byte)[:0]
 	}
 }

@@ -160,7 +160,8 @@ func (p *poller) runRound(events []unix.EpollEvent) bool {
 			p.deliver(s, e.Events)
 		}
 	}
-	if p.rounds++; !p.watching {
+	p.rounds++
+	if !p.watching {
 		p.watching, p.checked = true, p.rounds
 		p.watchdog.Reset(stallCheck)
 	}
@@ -218,7 +219,8 @@ func (p *poller) checkStall() {
 		p.watchdog.Reset(stallCheck)
 		return
 	}
-	if p.watching = false; p.current != nil {
+	p.watching = false
+	if p.current != nil {
 		p.replace()
 	}
 }

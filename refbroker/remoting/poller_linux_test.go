@@ -53,7 +53,8 @@ func (g polledRig) connect() *peer {
 func (p *peer) awaitPolled(g polledRig) {
 	eventually(g.t, "the connection is polled", func() bool {
 		for _, c := range g.server.Conns() {
-			if c.mu.Lock(); c.polled != nil && c.Peer() == addrPort(p.LocalAddr()) {
+			c.mu.Lock()
+			if c.polled != nil && c.Peer() == addrPort(p.LocalAddr()) {
 				p.socket = c.polled.(*polledSocket)
 			}
 			c.mu.Unlock()
@@ -172,7 +173,10 @@ func TestPolledFrameSizes(t *testing.T) {
 		bodies = append(bodies, slices.Repeat([]string{strings.Repeat(string(rune('a'+i)), size)}, 6)...)
 	}
 	sent := make(chan struct{})
-	go func() { p.send(codeBatched, bodies...); close(sent) }()
+	go func() {
+		p.send(codeBatched, bodies...)
+		close(sent)
+	}()
 	p.expect(bodies...)
 	<-sent
 	for _, b := range frame(t, protocol.Command{Code: codeBatched, Body: []byte("byte by byte")}) {
@@ -190,7 +194,10 @@ func TestPolledSlowReader(t *testing.T) {
 	slow, other := g.connect(), g.connect()
 	bodies := slices.Repeat([]string{strings.Repeat("x", 1<<10)}, 32<<10)
 	sent := make(chan struct{})
-	go func() { slow.send(codeBatched, bodies...); close(sent) }()
+	go func() {
+		slow.send(codeBatched, bodies...)
+		close(sent)
+	}()
 	eventually(t, "a write blocks", func() bool {
 		fds := []unix.PollFd{{Fd: int32(slow.socket.fd), Events: unix.POLLOUT}}
 		n, err := unix.Poll(fds, 0)
@@ -229,10 +236,19 @@ func TestPolledConnectionEnds(t *testing.T) {
 			p.expect("last")
 			p.expectEnd()
 		},
-		"reset":        func(_ polledRig, p *peer) { _, _ = p.SetLinger(0), p.Close() },
-		"bad frame":    func(_ polledRig, p *peer) { _, _ = p.Write([]byte("\x00\x00\x00\x04\xff\xff\xff\xff")); p.expectEnd() },
-		"Conn.Close":   func(_ polledRig, p *peer) { p.socket.conn.Close(); p.expectEnd() },
-		"Server.Close": func(g polledRig, p *peer) { _ = g.server.Close(); p.expectEnd() },
+		"reset": func(_ polledRig, p *peer) { _, _ = p.SetLinger(0), p.Close() },
+		"bad frame": func(_ polledRig, p *peer) {
+			_, _ = p.Write([]byte("\x00\x00\x00\x04\xff\xff\xff\xff"))
+			p.expectEnd()
+		},
+		"Conn.Close": func(_ polledRig, p *peer) {
+			p.socket.conn.Close()
+			p.expectEnd()
+		},
+		"Server.Close": func(g polledRig, p *peer) {
+			_ = g.server.Close()
+			p.expectEnd()
+		},
 		"blocked write": func(g polledRig, p *peer) {
 			p.send(codeLater, "")
 			r, released := <-g.later, make(chan struct{})

@@ -99,7 +99,8 @@ func (s *polledSocket) serve() error {
 		if more {
 			err = s.rearm()
 		}
-		if s.unfinished = n < shareBelow && len(s.conn.batch) > 0; s.unfinished || err != nil {
+		s.unfinished = n < shareBelow && len(s.conn.batch) > 0
+		if s.unfinished || err != nil {
 			return err
 		}
 	}

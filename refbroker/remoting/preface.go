@@ -88,7 +88,8 @@ func (f *frameReader) detectTLS(mode TLSMode) (secure bool, err error) {
 	if err := f.fill(1); err != nil {
 		return false, err
 	}
-	switch secure = f.buf[f.start] == tlsHello; {
+	secure = f.buf[f.start] == tlsHello
+	switch {
 	case secure && mode == TLSDisabled:
 		return false, errNoTLS
 	case !secure && mode == TLSEnforcing:
@@ -241,7 +242,8 @@ func Unwrap(nc net.Conn, mode TLSMode, config *tls.Config) (net.Conn, error) {
 		return nil, err
 	}
 	inner := f.takeBuffered(nc)
-	if inner.source = source; secure {
+	inner.source = source
+	if secure {
 		return acceptTLS(inner, config)
 	}
 	return inner, nil

@@ -167,7 +167,11 @@ func TestBusy(t *testing.T) {
 	pool := NewPool("test", 1, 2)
 	entered, leave := make(chan bool, 10), make(chan bool)
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
-		g.server.Handle(5, func(r *Request) { entered <- true; <-leave; echo(r) }, On(pool))
+		g.server.Handle(5, func(r *Request) {
+			entered <- true
+			<-leave
+			echo(r)
+		}, On(pool))
 	})
 	codes := make(chan *protocol.Command, 10)
 	send := func() {
@@ -209,7 +213,11 @@ func TestMaxWait(t *testing.T) {
 	entered, leave := make(chan bool, 3), make(chan bool)
 	pool := NewPool("test", 1, 100).MaxWait(20 * time.Millisecond)
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
-		g.server.Handle(5, func(r *Request) { entered <- true; <-leave; echo(r) }, On(pool))
+		g.server.Handle(5, func(r *Request) {
+			entered <- true
+			<-leave
+			echo(r)
+		}, On(pool))
 	})
 	codes := make(chan protocol.ResponseCode, 10)
 	for i := range 3 {
@@ -242,9 +250,15 @@ func TestOneway(t *testing.T) {
 	t.Parallel()
 	var seen atomic.Int32
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
-		g.server.Handle(5, func(r *Request) { seen.Add(1); echo(r) })
+		g.server.Handle(5, func(r *Request) {
+			seen.Add(1)
+			echo(r)
+		})
 		g.server.Handle(6, func(r *Request) { seen.Add(1) })
-		g.server.Handle(7, func(r *Request) { seen.Add(1); r.Error(1, "no") }, Inline())
+		g.server.Handle(7, func(r *Request) {
+			seen.Add(1)
+			r.Error(1, "no")
+		}, Inline())
 	})
 	c := g.raw()
 	var all []byte
@@ -391,7 +405,10 @@ func TestTimeout(t *testing.T) {
 	g.mustEcho("after the late response")
 
 	ctx, cancel := context.WithCancel(context.Background())
-	go func() { <-g.later; cancel() }()
+	go func() {
+		<-g.later
+		cancel()
+	}()
 	if _, err := g.client.Invoke(ctx, g.addr, &protocol.Command{Code: codeLater}); !errors.Is(err, context.Canceled) {
 		t.Errorf("canceled: %v", err)
 	}
@@ -561,7 +578,10 @@ func TestShutdownGivesUp(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	result := make(chan error, 1)
-	go func() { _, err := g.invoke(codeLater, ""); result <- err }()
+	go func() {
+		_, err := g.invoke(codeLater, "")
+		result <- err
+	}()
 	<-g.later
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()

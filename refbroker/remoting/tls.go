@@ -141,7 +141,8 @@ func (s *TLSClientSettings) Config(log *slog.Logger, mode string, test bool) (*t
 func ToolTLSConfig(properties map[string]string) (*tls.Config, error) {
 	own := conf.FromMap("", properties)
 	s, log := DefaultTLSSettings(), slog.New(slog.DiscardHandler)
-	if conf.Apply(own, &s); !s.UsesTLS(s.Mode) {
+	conf.Apply(own, &s)
+	if !s.UsesTLS(s.Mode) {
 		return nil, nil
 	}
 	if err := conf.LoadTLS(log, own, &s); err != nil {

@@ -206,7 +206,10 @@ func TestProxyProtocol(t *testing.T) {
 			t.Parallel()
 			seen := make(chan *Conn, 1)
 			g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
-				g.server.Handle(5, func(r *Request) { seen <- r.Conn; echo(r) })
+				g.server.Handle(5, func(r *Request) {
+					seen <- r.Conn
+					echo(r)
+				})
 			})
 			c := g.raw()
 			request := frame(t, protocol.Command{Code: 5})

@@ -104,7 +104,11 @@ func TestPageOfEveryOutcome(t *testing.T) {
 		"hostile names": {changed(func(c *results.Capacity) {
 			c.Workload.Name, c.Steps[0].Reason = "<script>alert(1)</script>", "\x1b[2J<b>"
 		}), []string{"&lt;script&gt;"}},
-		"one rate": {changed(func(c *results.Capacity) { c.Steps = c.Steps[:1]; c.Steps[0].Rate = 0.5; c.Result.Rate = 0.5 }), nil},
+		"one rate": {changed(func(c *results.Capacity) {
+			c.Steps = c.Steps[:1]
+			c.Steps[0].Rate = 0.5
+			c.Result.Rate = 0.5
+		}), nil},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

@@ -36,7 +36,8 @@ func findKnee(curve []rateLatency) (knee rateLatency, found bool) {
 // somewhere between the two. There is no knee if single runs contradict the curve, or if no rate met the thresholds.
 func kneeRange(c *results.Capacity) (knee rateLatency, steep float64, found bool) {
 	curve := latencyCurve(c)
-	if knee, found = findKnee(curve); !found || c.Result.Rate == 0 {
+	knee, found = findKnee(curve)
+	if !found || c.Result.Rate == 0 {
 		return knee, 0, false
 	}
 	for _, p := range curve[1:] {

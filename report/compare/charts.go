@@ -52,7 +52,8 @@ func (c *Comparison) runsChart() *chart.Chart {
 				v = chart.Gap
 			}
 			at := plotter.XY{X: float64(slices.Index(runs, g) + 1), Y: v}
-			if lines[i].Points = append(lines[i].Points, at); g.Run.Verdict.Status != results.Valid {
+			lines[i].Points = append(lines[i].Points, at)
+			if g.Run.Verdict.Status != results.Valid {
 				framed.Points = append(framed.Points, at)
 			}
 		}

@@ -54,7 +54,10 @@ func observedFaults(g *timeline.Timeline, kind string) (all []*results.Fault) {
 // hasGap reports whether any fault of a kind has the gap.
 func (c *Comparison) hasGap(kind, gap string) bool {
 	return slices.ContainsFunc(c.variants, func(s *variant) bool {
-		return slices.ContainsFunc(s.faults(kind), func(f *results.Fault) bool { _, ok := f.Gap[gap]; return ok })
+		return slices.ContainsFunc(s.faults(kind), func(f *results.Fault) bool {
+			_, ok := f.Gap[gap]
+			return ok
+		})
 	})
 }
 

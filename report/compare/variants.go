@@ -76,7 +76,8 @@ func changedSettings(variants []*variant) (all []dimension) {
 	inForce := map[string]string{}
 	for _, s := range variants {
 		own := s.runs[0].Run.EffectiveSettings()
-		if maps.Copy(inForce, own); len(own) == 0 {
+		maps.Copy(inForce, own)
+		if len(own) == 0 {
 			return nil
 		}
 	}
@@ -226,7 +227,8 @@ func (c *Comparison) groupRuns(all []*timeline.Timeline) {
 	}
 	if alike && (len(c.variants) == 1 || len(c.variants) == len(all)) {
 		c.variants = by(func(g *timeline.Timeline) string { return fmt.Sprint(g.Run.EffectiveSettings()) })
-		if c.dimensions = changedSettings(c.variants); len(c.dimensions) == 0 {
+		c.dimensions = changedSettings(c.variants)
+		if len(c.dimensions) == 0 {
 			c.variants = by(func(g *timeline.Timeline) string { return fmt.Sprintf("%p", g) })
 		}
 	}

@@ -355,7 +355,8 @@ func (c *Comparison) listRunsWhere(is func(*results.Run) bool) string {
 	found, all := 0, 0
 	for _, s := range c.variants {
 		n := s.count(is)
-		if found, all = found+n, all+len(s.runs); n > 0 {
+		found, all = found+n, all+len(s.runs)
+		if n > 0 {
 			parts = append(parts, c.formatRunCount(s, n))
 		}
 	}

@@ -67,7 +67,10 @@ func TestGateDecides(t *testing.T) {
 		}
 	}
 	both := func(a, b func(int, *results.Run)) func(int, *results.Run) {
-		return func(i int, r *results.Run) { a(i, r); b(i, r) }
+		return func(i int, r *results.Run) {
+			a(i, r)
+			b(i, r)
+		}
 	}
 	open := func(_ int, r *results.Run) { r.Thresholds[0].Open = !r.Thresholds[0].Passed }
 	behind := func(from int) func(int, *results.Run) { // the runs from that one on

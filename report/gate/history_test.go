@@ -96,10 +96,16 @@ func TestHistoryNames(t *testing.T) {
 	for i, edit := range []func(*results.Run){
 		func(r *results.Run) { r.Workload.Set = []string{"scale=1"} },
 		func(r *results.Run) { r.Workload.Set = []string{"scale=1", "broker.flushDiskType=SYNC_FLUSH"} },
-		func(r *results.Run) { r.Workload.Set = []string{"scale=1"}; r.Workload.SHA256 = "0123456789abcdef" },
+		func(r *results.Run) {
+			r.Workload.Set = []string{"scale=1"}
+			r.Workload.SHA256 = "0123456789abcdef"
+		},
 		func(r *results.Run) { r.Driver = "wire" },
 	} {
-		recs = append(recs, seriesOfRuns(t, 5-i, 1, func(_ int, r *results.Run) { r.ID += fmt.Sprint("-", i); edit(r) })...)
+		recs = append(recs, seriesOfRuns(t, 5-i, 1, func(_ int, r *results.Run) {
+			r.ID += fmt.Sprint("-", i)
+			edit(r)
+		})...)
 	}
 	h, err := NewHistory(recs, HistoryOptions{})
 	if err != nil {

@@ -102,7 +102,8 @@ func (s *screen) write(t *testing.T, text string) {
 			continue
 		}
 		s.put(line)
-		if text = rest; whole {
+		text = rest
+		if whole {
 			s.row++
 		}
 	}

@@ -69,7 +69,8 @@ func (l Language) Text(m i18n.Message) string {
 // Term cleans and translates a value that runs store, such as "kill". It may share its entry with a heading.
 // A role and its group are one value, "master of broker-a", as workloads write it.
 func (l Language) Term(word string) string {
-	if word = Clean(word); l != Chinese || strings.Contains(word, "%") {
+	word = Clean(word)
+	if l != Chinese || strings.Contains(word, "%") {
 		return word
 	}
 	if role, name, ok := strings.Cut(word, " of "); ok && chinese()["role."+role] != "" {
@@ -88,10 +89,12 @@ func (l Language) expand(format string, m i18n.Message, join func(a, b string) s
 			text += "%"
 			continue
 		}
-		if next++; at[2] >= 0 {
+		next++
+		if at[2] >= 0 {
 			next, _ = strconv.Atoi(strings.Trim(format[at[2]:at[3]], "[]"))
 		}
-		if used++; next < 1 || next > len(m.Args) {
+		used++
+		if next < 1 || next > len(m.Args) {
 			return m.Text
 		}
 		text = join(text, l.Text(m.Args[next-1]))

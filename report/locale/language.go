@@ -98,7 +98,8 @@ func (l Language) Sentences(messages []i18n.Message) (all []string) {
 			continue
 		}
 		for line := range strings.SplitSeq(strings.ReplaceAll(m.Text, "\n ", " "), "\n") {
-			if line = Capitalize(OneLine(line)); line == "" {
+			line = Capitalize(OneLine(line))
+			if line == "" {
 				continue
 			}
 			if !strings.ContainsAny(line[len(line)-1:], ".!?>") {

@@ -25,7 +25,8 @@ func (s *Server) files(id string) runFiles { return runFiles{s.opt.Dir, id} }
 
 // Open implements fs.FS. The root is opened each time, because it may be created or replaced while the server runs.
 func (f runFiles) Open(name string) (fs.File, error) {
-	if name = path.Join(f.id, name); !fs.ValidPath(f.id) {
+	name = path.Join(f.id, name)
+	if !fs.ValidPath(f.id) {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 	}
 	root, err := os.OpenRoot(f.root)
@@ -97,7 +98,8 @@ func (s *Server) open(id string) (*openRun, error) {
 	switch {
 	case running:
 		r.follower = cmp.Or(r.follower, results.Follow(s.files(id), id))
-		if r.rec, err = r.follower.Record, r.follower.Refresh(); errors.Is(err, fs.ErrNotExist) {
+		r.rec, err = r.follower.Record, r.follower.Refresh()
+		if errors.Is(err, fs.ErrNotExist) {
 			err = nil // run.json is about to be written
 		}
 	case r.rec == nil:

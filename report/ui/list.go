@@ -97,7 +97,8 @@ func (s *Server) listPage(q *request) (*page, error) {
 			list.Rows = append(list.Rows, e)
 		}
 	}
-	if list.Matching = len(all); len(all) > rows {
+	list.Matching = len(all)
+	if len(all) > rows {
 		list.More = strconv.Itoa(2 * rows)
 	}
 	p.template, p.Content, p.loading = "list", list, unread > 0
@@ -187,7 +188,8 @@ func (s *Server) newEntry(l locale.Language, id string, stamp stamp) *entry {
 	if run, err := results.ReadRun(files, files.id); err != nil {
 		e.describeDamage(l, err)
 	} else {
-		if e.describe(l, &run); !e.running {
+		e.describe(l, &run)
+		if !e.running {
 			e.Notes[3] = strings.TrimSpace(l.Paragraph(s.damage(l, id, &run), e.Notes[3]))
 		}
 	}

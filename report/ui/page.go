@@ -141,7 +141,8 @@ type problem struct {
 }
 
 func (p *page) execute(q *request) (err error) {
-	if p.request = q; p.template == "" {
+	p.request = q
+	if p.template == "" {
 		return nil
 	}
 	if p.html, err = p.text(p.template); err == nil && !q.update {

@@ -65,7 +65,8 @@ func (s *Server) runPage(q *request) (*page, error) {
 	} else {
 		if r.docs[l] == nil {
 			whole := r.viewer.View(r.rec, report.ViewOptions{Lang: l})
-			if r.docs[l] = whole.Document(); len(whole.Problems) > 0 {
+			r.docs[l] = whole.Document()
+			if len(whole.Problems) > 0 {
 				s.damaged[id] = true
 				maps.DeleteFunc(s.entries, func(k entryKey, _ *entry) bool { return k.id == id })
 			}
@@ -85,7 +86,8 @@ func (v *runView) draw(q *request, r *openRun) {
 	if n := len(r.rec.Points); opt.From < 0 && n > 0 {
 		opt.From += float64(r.rec.Points[n-1].EndMillis) / 1000
 	}
-	if opt.From = max(0, opt.From); q.Get("clock") == "wall" {
+	opt.From = max(0, opt.From)
+	if q.Get("clock") == "wall" {
 		opt.Zone = time.FixedZone("", int(q.seconds("zone"))%(24*3600))
 	}
 	if opt.From > 0 && opt.To == 0 {
@@ -98,7 +100,8 @@ func (v *runView) draw(q *request, r *openRun) {
 	}
 	for _, c := range v.View.Charts {
 		var svg []byte
-		if c.NoLegend = true; len(c.Rows) > 0 { // the steps of a fault and the latency breakdown are in the full report
+		c.NoLegend = true
+		if len(c.Rows) > 0 { // the steps of a fault and the latency breakdown are in the full report
 			continue
 		} else if r.follower == nil || !slices.Contains(q.Values["skip"], c.Name) {
 			svg = c.SVG(size, c.Name, false)

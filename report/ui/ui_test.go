@@ -288,7 +288,8 @@ func await(t testing.TB, stream *bufio.Reader, texts ...string) string {
 		if err != nil {
 			t.Fatalf("no event has %q: %v; the last was %.3000s", texts, err, last)
 		}
-		if event += line; line != "\n" {
+		event += line
+		if line != "\n" {
 			continue
 		}
 		if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(event, text) }) {

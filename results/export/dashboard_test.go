@@ -162,7 +162,8 @@ func TestDashboardQueries(t *testing.T) {
 		}
 	}
 	for _, v := range dashboard.Templating.List {
-		if variables = append(variables, v.Name); v.Type == "query" {
+		variables = append(variables, v.Name)
+		if v.Type == "query" {
 			check(v.Query, "")
 		}
 	}

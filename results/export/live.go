@@ -264,7 +264,8 @@ func intervalGauges(p *results.Point, knowsBacklog bool, gauge func(d *descripti
 	span := float64(max(1, p.SpanMillis)) / 1000
 	p.EachOp(func(broker, name string, op results.OpPoint) {
 		descs, labels := brokerDescs, []string{name, broker}
-		if op = op.Significant(); broker == "" {
+		op = op.Significant()
+		if broker == "" {
 			descs, labels = totalDescs, labels[:1]
 			gauge(descPlannedRate, float64(op.Planned)/span, name)
 		}

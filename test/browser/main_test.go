@@ -116,9 +116,13 @@ func serve(t *testing.T, dir string, args ...string) (address string, interrupt 
 		rest, _ := io.ReadAll(lines)
 		output += fmt.Sprint(string(rest), cmd.Wait())
 	}()
-	interrupt = sync.OnceFunc(func() { cancel(); <-done })
+	interrupt = sync.OnceFunc(func() {
+		cancel()
+		<-done
+	})
 	t.Cleanup(func() {
-		if interrupt(); t.Failed() {
+		interrupt()
+		if t.Failed() {
 			t.Logf("rmqbench %v:\n%s", args, output)
 		}
 	})

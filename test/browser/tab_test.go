@@ -118,7 +118,8 @@ func (p *tab) await(format string, args ...any) {
 	condition, last := fmt.Sprintf(format, args...), error(nil)
 	for end := time.Now().Add(patience / 3); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		var holds bool
-		if holds, last = chromedp.Run(p.ctx, chromedp.Evaluate[bool]("isLoaded() && !!("+condition+")")); holds {
+		holds, last = chromedp.Run(p.ctx, chromedp.Evaluate[bool]("isLoaded() && !!("+condition+")"))
+		if holds {
 			return
 		}
 	}

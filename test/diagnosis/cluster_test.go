@@ -142,7 +142,8 @@ func (c *cluster) awaitMessages(t *testing.T, run *harness.Process, topic string
 				return err
 			}
 			for q, offsets := range stats.OffsetTable {
-				if total += offsets.MaxOffset; offsets.MaxOffset > maxLength {
+				total += offsets.MaxOffset
+				if offsets.MaxOffset > maxLength {
 					maxLength, longest = offsets.MaxOffset, fmt.Sprintf("%s/%d", m, q.QueueID)
 				}
 			}

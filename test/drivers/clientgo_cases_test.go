@@ -128,7 +128,10 @@ func clientGoRequests(t *testing.T, g *clientGoTarget) {
 	}
 	replied := make(chan string, 10)
 	in := g.consumer(t, topic, g.group(t), func(c *driver.ConsumerConfig) {
-		c.Reply = func(m *driver.Received) []byte { replied <- string(m.Body); return []byte("an\x01answer\x02") }
+		c.Reply = func(m *driver.Received) []byte {
+			replied <- string(m.Body)
+			return []byte("an\x01answer\x02")
+		}
 	})
 	in.ready(harness.Timeout)
 	p = g.producer(t, topic, asking)
@@ -434,7 +437,8 @@ func clientGoLeaving(mode driver.Mode) func(*testing.T, *clientGoTarget) {
 		count := func(m *driver.Received) error {
 			mu.Lock()
 			defer mu.Unlock()
-			if times[string(m.Body)]++; len(times) == before && times[string(m.Body)] == 1 {
+			times[string(m.Body)]++
+			if len(times) == before && times[string(m.Body)] == 1 {
 				close(half)
 			}
 			return nil

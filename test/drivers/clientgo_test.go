@@ -94,7 +94,10 @@ func newClientGoTarget(t *testing.T, names, broker string, java bool) *clientGoT
 	if g.admin, err = wire.NewAdmin(wire.Options{NameServers: []string{names}, Log: quiet, Access: benchAccess}); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { g.client.Close(); _, _ = g.admin.Close(), g.Driver.Close() })
+	t.Cleanup(func() {
+		g.client.Close()
+		_, _ = g.admin.Close(), g.Driver.Close()
+	})
 	g.await(t, "the broker to be known", func() bool { return g.admin.Ping(t.Context()) == nil })
 	return g
 }

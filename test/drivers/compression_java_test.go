@@ -43,7 +43,8 @@ func TestCompressionWithJavaClients(t *testing.T) {
 	var got []string
 	err = w.admin.Messages(t.Context(), "FromJava", func(r *driver.Received) { got = append(got, string(r.Body)) })
 	slices.Sort(got)
-	if slices.Sort(want); err != nil || !slices.Equal(got, want) {
+	slices.Sort(want)
+	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("%d bodies came back, which are not those that were sent: %v", len(got), err)
 	}
 }

@@ -29,7 +29,10 @@ func (w *wireTarget) consumer(topic, group string, box *wireInbox, change func(*
 	w.Helper()
 	cfg := driver.ConsumerConfig{
 		Group: group, Instance: w.name("member"), Topic: topic, Tags: "*", Threads: 1,
-		Handle: func(r *driver.Received) error { box.add(r); return nil },
+		Handle: func(r *driver.Received) error {
+			box.add(r)
+			return nil
+		},
 	}
 	if change != nil {
 		change(&cfg)
@@ -152,7 +155,8 @@ func (w *wireTarget) wantDeadLetters(group, topic string, attempts int, want ...
 		})
 		return len(got) >= len(want)
 	})
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		w.Errorf("dead letters %q, want %q", got, want)
 	}
 }
@@ -167,7 +171,10 @@ func (w *wireTarget) broadcast() {
 	for i := range boxes {
 		w.consumer(topic, group, &boxes[i], func(c *driver.ConsumerConfig) {
 			c.Instance, c.Broadcast, c.Threads = w.name(fmt.Sprint("member", i)), true, 2
-			c.Handle = func(r *driver.Received) error { boxes[i].add(r); return errPlanned }
+			c.Handle = func(r *driver.Received) error {
+				boxes[i].add(r)
+				return errPlanned
+			}
 		})
 	}
 	p.fill(topic, 10)
@@ -262,7 +269,8 @@ func (w *wireTarget) checkRetries(mode driver.Mode) {
 	p.fill(topic, 4)
 	w.wantDeadLetters(group, topic, 2, "m1")
 	got := box.bodies()
-	if slices.Sort(got); !slices.Equal(got, []string{"m0", "m1", "m1", "m1", "m2", "m2", "m3"}) {
+	slices.Sort(got)
+	if !slices.Equal(got, []string{"m0", "m1", "m1", "m1", "m2", "m2", "m3"}) {
 		w.Errorf("received %q", got)
 	}
 	for i := range box.len() {

@@ -196,7 +196,8 @@ func TestReportAndCompare(t *testing.T) {
 	}
 	latest := rmqbench(t, "report")
 	latest.Dir = c.dir
-	if latest.run(t, 0); !strings.HasSuffix(latest.stdout.String(), "Report: runs/2/report.html\n") {
+	latest.run(t, 0)
+	if !strings.HasSuffix(latest.stdout.String(), "Report: runs/2/report.html\n") {
 		t.Errorf("the latest run is\n%s", latest.stdout)
 	}
 	report := rmqbench(t, "report", filepath.Join(c.dir, "runs", "1"), "--markdown")

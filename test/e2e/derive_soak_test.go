@@ -23,7 +23,8 @@ func TestSoakDeriveRoundTrip(t *testing.T) {
 			want, got := s.read(t, "orders").metrics(), s.read(t, "copy").metrics()
 			for _, name := range slices.Sorted(maps.Keys(want)) {
 				difference := got[name]/want[name] - 1
-				if t.Logf("%s: %.4g and %.4g (%+.1f%%)", name, want[name], got[name], 100*difference); math.Abs(difference) > 0.05 {
+				t.Logf("%s: %.4g and %.4g (%+.1f%%)", name, want[name], got[name], 100*difference)
+				if math.Abs(difference) > 0.05 {
 					t.Errorf("%s differs by more than 5%%", name)
 				}
 			}

@@ -84,6 +84,9 @@ func startShopCluster(t *testing.T, p *profiles.Profile) string {
 		t.Fatal(err)
 	}
 	nameServer := admin.At(client, cluster.NameServers()[0])
-	harness.Eventually(t, func() error { _, err := nameServer.Route(ctx, "orders"); return err })
+	harness.Eventually(t, func() error {
+		_, err := nameServer.Route(ctx, "orders")
+		return err
+	})
 	return cluster.Endpoints(profiles.GRPC)[0]
 }

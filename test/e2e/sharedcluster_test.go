@@ -122,7 +122,10 @@ func (s *shop) startBilling() {
 	s.must(err)
 	member, err := client.NewConsumer(s.Context(), driver.ConsumerConfig{
 		Group: s.group, Instance: s.group, Topic: s.topic,
-		Handle: func(r *driver.Received) error { s.billed.LoadOrStore(string(r.Body), r.Attempt); return nil },
+		Handle: func(r *driver.Received) error {
+			s.billed.LoadOrStore(string(r.Body), r.Attempt)
+			return nil
+		},
 	})
 	s.must(err)
 	s.Cleanup(func() { _, _ = member.Close(context.Background()), client.Close() })
@@ -163,13 +166,23 @@ func (s *shop) checkApplication(state string, n neighborRun) {
 		reason = "the run was stopped because" // of an order or of the new member, whichever it sees first
 	}
 	var ended atomic.Bool
-	go func() { run.wait(s.T, code); ended.Store(true) }()
-	s.await("the end of the run", func() bool { s.sendOrder(); return ended.Load() })
-	if run.wantStderrLine(s.T, reason); state == "down" {
+	go func() {
+		run.wait(s.T, code)
+		ended.Store(true)
+	}()
+	s.await("the end of the run", func() bool {
+		s.sendOrder()
+		return ended.Load()
+	})
+	run.wantStderrLine(s.T, reason)
+	if state == "down" {
 		s.startBilling()
 	}
 	for _, order := range s.orders {
-		s.await(order, func() bool { _, billed := s.billed.Load(order); return billed })
+		s.await(order, func() bool {
+			_, billed := s.billed.Load(order)
+			return billed
+		})
 	}
 }
 
@@ -264,7 +277,8 @@ func (n *tenant) checkCleanup() {
 	n.must(n.broker().CreateACL(ctx, &protocol.ACLInfo{Subject: "User:bench", Policies: policies}))
 	n.must(n.broker().CreateGroup(ctx, new(protocol.NewSubscriptionGroupConfig(group))))
 	c := rmqbench(n.t, "cleanup", "--namesrv", n.nameServer, "--set", "accessKey=bench", "--set", "secretKey=hush")
-	if c.run(n.t, 0); !strings.Contains(c.stdout.String(), "group "+group) {
+	c.run(n.t, 0)
+	if !strings.Contains(c.stdout.String(), "group "+group) {
 		n.t.Errorf("the group was not deleted: %s", c.stdout)
 	}
 }

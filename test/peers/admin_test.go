@@ -66,7 +66,8 @@ func testDelete(f *fixture) {
 	recreated := false // a call may time out after it has created the topic
 	harness.Eventually(f.T, func() error {
 		created, err := admin.CreateTopics(f.Context(), []string{f.topic}, 2, driver.TypeNormal)
-		if recreated = recreated || len(created) == 1; !recreated || err != nil {
+		recreated = recreated || len(created) == 1
+		if !recreated || err != nil {
 			return fmt.Errorf("the topic is still there (%w)", err)
 		}
 		return nil
@@ -155,7 +156,8 @@ func testRewind(byTime, online bool) func(*fixture) {
 		if byTime {
 			harness.Eventually(f.T, func() error { // see createTopic
 				at, found, err := rewinder.Stored(f.Context(), f.topic, queue, third.Offset)
-				if to = (driver.Place{At: at}); !found && err == nil {
+				to = (driver.Place{At: at})
+				if !found && err == nil {
 					f.Fatal("Stored does not find the message")
 				}
 				return err

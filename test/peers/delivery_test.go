@@ -51,7 +51,8 @@ func testContent(f *fixture) {
 	got := m.want(bodies...)
 	for i, body := range bodies {
 		r, sent, n := got[body], results[body], strconv.Itoa(i)
-		if r.Body = nil; r.Topic != f.topic || r.Tag != "tag"+n || r.Key != "key"+n || r.Identity != "id"+n || r.Broker != "broker-a" || r.Attempt != 0 {
+		r.Body = nil
+		if r.Topic != f.topic || r.Tag != "tag"+n || r.Key != "key"+n || r.Identity != "id"+n || r.Broker != "broker-a" || r.Attempt != 0 {
 			f.Errorf("message %d: %+v", i, r)
 		}
 		if sent.Offset >= 0 && sent.Queue >= 0 && !f.pops() && (r.Offset != sent.Offset || r.Queue != sent.Queue) {
@@ -82,7 +83,10 @@ func testConcurrentSends(f *fixture) {
 func testGroups(f *fixture) {
 	pair := f.setUp(driver.TypeNormal, driver.ConsumerConfig{Together: 2})
 	shared := &inbox{t: f.T}
-	pair.Handle = func(r *driver.Received) error { shared.add(r); return nil }
+	pair.Handle = func(r *driver.Received) error {
+		shared.add(r)
+		return nil
+	}
 	first, second, other := f.start(pair), f.start(pair), f.join(f.createGroup(driver.ConsumerConfig{}))
 	await(f.T, "Ready", first.Ready())
 	await(f.T, "Ready", second.Ready())
@@ -129,7 +133,10 @@ func testRedelivery(f *fixture) {
 func testHandover(f *fixture) {
 	group := f.setUp(driver.TypeNormal, driver.ConsumerConfig{MaxReconsume: 10_000})
 	failing := group
-	failing.Handle = func(*driver.Received) error { time.Sleep(100 * time.Millisecond); return errHandler }
+	failing.Handle = func(*driver.Received) error {
+		time.Sleep(100 * time.Millisecond)
+		return errHandler
+	}
 	first := f.join(failing)
 	first.want(f.newProducer(driver.ProducerConfig{}).sendAll("m")...)
 	first.leave()

@@ -138,7 +138,10 @@ func testCompression(c workloads.Compression) func(*fixture) {
 func testDelay(delay func(*driver.Message)) func(*fixture) {
 	return func(f *fixture) {
 		group, arrivals := f.setUp(driver.TypeDelay, driver.ConsumerConfig{}), make(chan time.Time, 16)
-		group.Handle = func(*driver.Received) error { arrivals <- time.Now(); return nil }
+		group.Handle = func(*driver.Received) error {
+			arrivals <- time.Now()
+			return nil
+		}
 		f.join(group)
 		p, m, sent := f.newProducer(driver.ProducerConfig{}), message("m"), time.Now()
 		delay(m)

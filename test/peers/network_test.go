@@ -56,7 +56,8 @@ func testNoLinger(f *fixture) {
 	p := f.connectedProducer(harness.Timeout)
 	harness.Eventually(f.T, func() error {
 		m, passed := f.watched()
-		if p.send(m); len(passed()) != 1 {
+		p.send(m)
+		if len(passed()) != 1 {
 			f.Fatalf("the body passed %d times as it was given, want once", len(passed()))
 		}
 		if delay := passed()[0].Sub(m.Called); delay > time.Millisecond {

@@ -50,7 +50,10 @@ func newRelay(t *testing.T) *relay {
 			go r.serve(client)
 		}
 	}()
-	t.Cleanup(func() { _ = l.Close(); r.set(down) })
+	t.Cleanup(func() {
+		_ = l.Close()
+		r.set(down)
+	})
 	return r
 }
 
@@ -59,7 +62,8 @@ func (r *relay) address() string { return r.Addr().String() }
 func (r *relay) set(state linkState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.state = state; state == down {
+	r.state = state
+	if state == down {
 		for client := range r.clients {
 			_ = client.Close()
 		}

@@ -56,7 +56,10 @@ func runSuite(t *testing.T, s *subject) {
 		var all errgroup.Group
 		all.SetLimit(12)
 		for _, c := range s.listCases(t) {
-			all.Go(func() error { s.runCase(t, c); return nil })
+			all.Go(func() error {
+				s.runCase(t, c)
+				return nil
+			})
 		}
 		_ = all.Wait()
 		for _, c := range networkCases { // one at a time, because they share the relay
@@ -131,7 +134,10 @@ type fixture struct {
 func (f *fixture) login(password string) (driver.Driver, driver.Admin) {
 	d, admin, err := f.connect(password)
 	harness.Must(f.T, err)
-	f.Cleanup(func() { harness.Must(f.T, d.Close()); harness.Must(f.T, admin.Close()) })
+	f.Cleanup(func() {
+		harness.Must(f.T, d.Close())
+		harness.Must(f.T, admin.Close())
+	})
 	return d, admin
 }
 
@@ -159,7 +165,8 @@ func (f *fixture) createTopic(queues int, accepts driver.MessageType) {
 		created = append(created, more...)
 		return err
 	})
-	if slices.Sort(created); !slices.Equal(slices.Compact(created), topics) {
+	slices.Sort(created)
+	if !slices.Equal(slices.Compact(created), topics) {
 		f.Fatalf("created %q of %q", created, topics)
 	}
 }
@@ -271,7 +278,10 @@ func (p *producer) start(m *driver.Message) func() driver.Result {
 	m.Intended, m.Called = time.Now(), time.Now()
 	p.pending.Add(1)
 	p.Send(m)
-	return func() driver.Result { p.f.Helper(); return await(p.f.T, "Done", c.result) }
+	return func() driver.Result {
+		p.f.Helper()
+		return await(p.f.T, "Done", c.result)
+	}
 }
 
 // send sends a message, which must be acknowledged.
@@ -327,7 +337,8 @@ func (in *inbox) want(bodies ...string) map[string]driver.Received {
 	first := map[string]driver.Received{}
 	harness.Eventually(in.t, func() error {
 		for _, r := range slices.Backward(in.all()) {
-			if first[string(r.Body)] = r; !slices.Contains(bodies, string(r.Body)) {
+			first[string(r.Body)] = r
+			if !slices.Contains(bodies, string(r.Body)) {
 				in.t.Fatalf("received %.40q, want only %.40q", r.Body, bodies)
 			}
 		}
@@ -351,7 +362,8 @@ func (f *fixture) start(c driver.ConsumerConfig) *member {
 	f.Helper()
 	m, handle := &member{inbox: &inbox{t: f.T}}, c.Handle
 	c.Instance, c.Handle = nextName("member"), func(r *driver.Received) error {
-		if m.add(r); handle != nil {
+		m.add(r)
+		if handle != nil {
 			return handle(r)
 		}
 		return nil

@@ -50,7 +50,8 @@ func (t *target) send(r *remoting.Request) {
 		return
 	}
 	w.releaseAt = now.Add(hold)
-	if t.heldSends = append(t.heldSends, w); len(t.heldSends) == 1 {
+	t.heldSends = append(t.heldSends, w)
+	if len(t.heldSends) == 1 {
 		t.after(hold, t.serveHeldSends)
 	}
 }
@@ -95,7 +96,8 @@ func (t *target) process(w *pendingSend) {
 		SysFlag: h.SysFlag, Flag: h.Flag,
 	}
 	id, ours := messageOf(m.Body)
-	if t.arrived[id]++; ours && t.arrived[id] > 1 {
+	t.arrived[id]++
+	if ours && t.arrived[id] > 1 {
 		t.truth.Resends++
 	} else {
 		t.truth.Sends++

@@ -51,8 +51,11 @@ func (s *scenario) testOverGRPC(t *testing.T, name string) {
 		diffs, stall := s.diffCounts(r), r.stall
 		if s.op != "" {
 			diffs = append(diffs, s.diffLatencies(r, 2*hops*r.stall+20*time.Millisecond)...)
-		} else if stall = max(stall, r.slowest()); len(r.truth.Planted) < 10 {
-			diffs = append(diffs, "too little was planted")
+		} else {
+			stall = max(stall, r.slowest())
+			if len(r.truth.Planted) < 10 {
+				diffs = append(diffs, "too little was planted")
+			}
 		}
 		wantResends := 0
 		if name == clientgrpc.Name && (s.fault.anomaly == reject || s.fault.anomaly == loseAck) {

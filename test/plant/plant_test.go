@@ -35,9 +35,12 @@ func expectExact(t *testing.T, attempts int, measure func() (diffs []string, sta
 		}
 		if stall >= stallLimit && stalled < maxStalled {
 			stalled++
-		} else if attempts--; attempts == 0 {
-			t.Errorf("%s\n(longest stall of the machine: %s)", strings.Join(diffs, "\n"), stall)
-			return
+		} else {
+			attempts--
+			if attempts == 0 {
+				t.Errorf("%s\n(longest stall of the machine: %s)", strings.Join(diffs, "\n"), stall)
+				return
+			}
 		}
 		t.Logf("repeating the run (longest stall %s): %v", stall, diffs)
 	}

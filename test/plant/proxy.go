@@ -36,7 +36,10 @@ func (t *target) startProxy() (addr string, err error) {
 		cli.Run(ctx, []string{"proxy", "-n", t.addr, "-pc", file, "--log", "error"}, w, w)
 		_ = w.Close()
 	}()
-	t.stopProxy = func() { cancel(); <-ended }
+	t.stopProxy = func() {
+		cancel()
+		<-ended
+	}
 	line, _ := bufio.NewReader(output).ReadString('\n') // the address, or else the error
 	_ = output.Close()
 	_, addr, started := strings.Cut(strings.TrimSpace(line), "startup successfully, address ")

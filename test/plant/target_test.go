@@ -25,7 +25,10 @@ func newPeer(t *testing.T, f fault) *peer {
 		t.Fatal(err)
 	}
 	p := &peer{t, target, remoting.NewClient(remoting.ClientOptions{Log: quiet, Encoding: protocol.Binary, Timeout: time.Minute})}
-	t.Cleanup(func() { p.client.Close(); target.Close() })
+	t.Cleanup(func() {
+		p.client.Close()
+		target.Close()
+	})
 	p.invoke(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Header: &protocol.CreateTopicRequestHeader{
 		Topic: "t", DefaultTopic: "t", WriteQueueNums: 1,
 	}})

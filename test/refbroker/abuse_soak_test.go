@@ -151,7 +151,8 @@ func (a *abusedBroker) observe(abuse func()) {
 			for found := false; err == nil && !found; {
 				var resp *protocol.Command
 				if resp, err = c.Invoke(a.t.Context(), a.addr, longPoll(pullFrom("good", "Good0", 0, offset, "*"))); err == nil {
-					if found = resp.Status == protocol.RespSuccess; resp.Status != protocol.RespPullNotFound {
+					found = resp.Status == protocol.RespSuccess
+					if resp.Status != protocol.RespPullNotFound {
 						err = resp.Err()
 					}
 				}

@@ -44,7 +44,10 @@ func newReplica(t *testing.T, controller string, id int64) *replica {
 		t.Fatal(err)
 	}
 	r.addr = at.String()
-	t.Cleanup(func() { r.kill(); l.Close() })
+	t.Cleanup(func() {
+		r.kill()
+		l.Close()
+	})
 	r.invoke(t, controller, protocol.CodeControllerApplyBrokerID, &protocol.ApplyBrokerIDRequestHeader{
 		ClusterName: "c", BrokerName: replicaName, BrokerID: id, CheckCode: r.addr + ";1",
 	}, nil)

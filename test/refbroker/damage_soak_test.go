@@ -451,7 +451,8 @@ func (g *damageGroup) readAll() (lost, damaged int) {
 				if s == nil {
 					s = byOffset[m.QueueOffset]
 				}
-				if delete(missing, s); s == nil || !s.matches(&m) {
+				delete(missing, s)
+				if s == nil || !s.matches(&m) {
 					damaged++
 				}
 			}

@@ -72,7 +72,8 @@ type queueLedger struct {
 // write sends the same messages in each round.
 func (l *queueLedger) write(n *node) {
 	n.t.Helper()
-	if l.rounds++; l.rounds == 1 {
+	l.rounds++
+	if l.rounds == 1 {
 		l.stored = map[string][]string{}
 		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", batchesTopic, "defaultTopic", "TBW102",
 			"readQueueNums", "2", "writeQueueNums", "2", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false",
@@ -162,7 +163,10 @@ func (l *queueLedger) note(n *node, name string, m *message, resp *protocol.Comm
 		n.t.Errorf("%s broker: %s was stored at %d of queue %d, the response says %d", n, name, r.QueueOffset, r.QueueID, h.QueueOffset)
 	}
 	props := map[string]string{}
-	protocol.EachProperty(r.Properties, func(k, v string) bool { props[k] = v; return true })
+	protocol.EachProperty(r.Properties, func(k, v string) bool {
+		props[k] = v
+		return true
+	})
 	if base, ok := props["INNER_BASE"]; ok && base != fmt.Sprint(r.QueueOffset) {
 		n.t.Errorf("%s broker: %s says INNER_BASE=%s at offset %d", n, name, base, r.QueueOffset)
 	}

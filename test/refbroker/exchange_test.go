@@ -181,7 +181,8 @@ func (n *node) checkLog() {
 	n.t.Helper()
 	suspect, log := warning, n.storeLog()
 	if n.java {
-		if suspect = javaWarning; !strings.Contains(log, "INFO main - ") {
+		suspect = javaWarning
+		if !strings.Contains(log, "INFO main - ") {
 			n.t.Errorf("Java's store.log has no line of the main thread:\n%s", shorten(log))
 		}
 	}

@@ -84,7 +84,10 @@ func (n *node) handleChecks() {
 			n.t.Errorf("%s broker asks about no message: %v", n, err)
 			return
 		}
-		field := func(key string) string { v, _ := r.Fields.Get(key); return v }
+		field := func(key string) string {
+			v, _ := r.Fields.Get(key)
+			return v
+		}
 		fields := fieldsOf("topic", txnTopic, "producerGroup", "Asked", "tranStateTableOffset", field("tranStateTableOffset"),
 			"commitLogOffset", field("commitLogOffset"), "commitOrRollback", strconv.Itoa(int(resolutionOf(string(m.Body)))),
 			"fromTransactionCheck", "true", "msgId", field("msgId"), "transactionId", field("transactionId"))

@@ -331,7 +331,8 @@ func (l *ledger) awaitCrossing(n *node) {
 		if len(l.crossing) == 0 {
 			return ""
 		}
-		if got = n.bodies(crossTopic); hasAll(got, l.crossing) {
+		got = n.bodies(crossTopic)
+		if hasAll(got, l.crossing) {
 			return ""
 		}
 		return fmt.Sprintf("%q in %s, which has %q", l.crossing, crossTopic, got)

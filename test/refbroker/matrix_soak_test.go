@@ -44,7 +44,10 @@ func TestSoakMatrix(t *testing.T) {
 		for _, p := range pairs {
 			name := row.name + "/" + names[p[0]] + " to " + names[p[1]]
 			tried := false // -run may leave some out
-			passes := t.Run(name, func(t *testing.T) { tried = true; row.pair(t, p[0], p[1]) })
+			passes := t.Run(name, func(t *testing.T) {
+				tried = true
+				row.pair(t, p[0], p[1])
+			})
 			switch {
 			case !tried:
 				table.WriteString(" – |")

@@ -61,7 +61,8 @@ func (a *mqadmin) readOutput(command string) (out string) {
 	const end = "\x04\n"
 	harness.Eventually(a.t, func() error {
 		var ended bool
-		if out, _, ended = strings.Cut(a.process.Output.String()[a.read:], end); !ended && a.process.Exited() {
+		out, _, ended = strings.Cut(a.process.Output.String()[a.read:], end)
+		if !ended && a.process.Exited() {
 			a.t.Fatalf("mqadmin %s ended its JVM:\n%s", command, out)
 		}
 		return harness.Expect(ended, "mqadmin %s does not end:\n%s", command, out)

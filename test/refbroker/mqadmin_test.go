@@ -127,7 +127,10 @@ func consumeOne(t *testing.T, c profiles.Cluster) (end func()) {
 	got := make(chan string, 10)
 	member, err := d.NewConsumer(t.Context(), driver.ConsumerConfig{
 		Group: adminGroup, Instance: "wire", Topic: adminTopic, Tags: "*", Threads: 1,
-		Handle: func(r *driver.Received) error { got <- string(r.Body); return nil },
+		Handle: func(r *driver.Received) error {
+			got <- string(r.Body)
+			return nil
+		},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -63,7 +63,8 @@ func newStoreDir(t *testing.T, settings map[string]string) *storeDir {
 	all := maps.Clone(harness.JavaSettings)
 	maps.Copy(all, storeSettings)
 	maps.Copy(all, settings)
-	if f.allFeatures = settings["enableLmq"] == "true"; f.allFeatures {
+	f.allFeatures = settings["enableLmq"] == "true"
+	if f.allFeatures {
 		f.lightQueues = []string{"%LMQ%a", "%LMQ%b"}
 	}
 	all["listenPort"], all["storePathRootDir"] = strconv.Itoa(f.port), f.dir

@@ -35,7 +35,8 @@ func replicate(t *testing.T, javaMaster, javaSlave bool) {
 	m.awaitSlave()
 	l := newLedger()
 	l.write(m)
-	if m.awaitSlave(); !javaSlave { // a Java slave copies the tables only once a minute
+	m.awaitSlave()
+	if !javaSlave { // a Java slave copies the tables only once a minute
 		s.awaitCopy(m)
 	}
 	m.mustCall(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Body: []byte("inSyncReplicas=1\n")})

@@ -78,8 +78,14 @@ func measure(ctx context.Context, o Options, size effort) (*results.Calibration,
 	}{
 		{i18n.Sprintf("loopback"), func() error { return measureLoopback(ctx, o.Command, size, c) }},
 		{i18n.Sprintf("disk"), func() error { return measureDisk(ctx, dir, size, c) }},
-		{i18n.Sprintf("timer"), func() error { measureTimer(size, c); return nil }},
-		{i18n.Sprintf("recording"), func() error { c.RecordNanos = load.RecordNanos(size.record); return nil }},
+		{i18n.Sprintf("timer"), func() error {
+			measureTimer(size, c)
+			return nil
+		}},
+		{i18n.Sprintf("recording"), func() error {
+			c.RecordNanos = load.RecordNanos(size.record)
+			return nil
+		}},
 	} {
 		if ctx.Err() != nil {
 			return nil, interrupted(ctx)

@@ -9,7 +9,8 @@ func setFindings(c *results.Capacity) {
 	if s == nil || s.Outcome == string(Met) { // no limit was reached
 		return
 	}
-	if c.Findings, c.Result.MoreBrokers = s.Findings, results.MoreBrokersUnknown; len(s.Findings) == 0 {
+	c.Findings, c.Result.MoreBrokers = s.Findings, results.MoreBrokersUnknown
+	if len(s.Findings) == 0 {
 		return
 	}
 	// A finding against the cluster is not its limit if the generator's side gave out first.

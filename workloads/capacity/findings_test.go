@@ -34,7 +34,8 @@ func TestLimitFromFindings(t *testing.T) {
 		if c.Result.MoreBrokers != tt.want || c.Result.LowerBound != tt.lowerBound || len(c.Findings) != 2 {
 			t.Errorf("%+v: got %+v", tt, c.Result)
 		}
-		if setResult(c, State{Rate: 1000, End: MaxReached}); c.Findings != nil || c.Result.MoreBrokers != "" {
+		setResult(c, State{Rate: 1000, End: MaxReached})
+		if c.Findings != nil || c.Result.MoreBrokers != "" {
 			t.Errorf("without a limit: %+v, %+v", c.Result, c.Findings)
 		}
 	}

@@ -146,7 +146,8 @@ func (s *Search) measureDrain(ctx context.Context) error {
 		c.Result.End = string(Interrupted)
 		return nil
 	}
-	switch c.Drain = drainOf(rec, s.job.Plan); {
+	c.Drain = drainOf(rec, s.job.Plan)
+	switch {
 	case c.Drain != nil:
 		s.notef("  %.0f deliveries per second", c.Drain.Rate)
 	case rec.Run.Verdict.Status == results.Incomplete:

@@ -196,7 +196,8 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 	best := false // the current choice is named by a threshold
 	for _, p := range s.job.Plan.Phases {
 		mean, top := p.ScalableRates()
-		if peak = max(peak, top); p.Warmup || mean <= 0 || p.OpenEnded() {
+		peak = max(peak, top)
+		if p.Warmup || mean <= 0 || p.OpenEnded() {
 			continue
 		}
 		is := slices.Contains(named, p.Name)
@@ -302,7 +303,8 @@ func (s *Search) plannedMessages(t workloads.Threshold) (n float64) {
 func (s *Search) maxStepTime(step Step) time.Duration {
 	total := 0.
 	for _, p := range s.job.Plan.Phases {
-		switch p.Duration = p.KnownDuration(); {
+		p.Duration = p.KnownDuration()
+		switch {
 		case p.Warmup:
 			total += p.Duration.Seconds()
 		case p.Drain:

@@ -73,7 +73,8 @@ func resourcesOf(c *results.Capacity) []results.ResourceUse {
 	all := append(brokerResources(c, &use), generatorResources(c, s)...)
 	var exhausted, others []results.ResourceUse
 	for _, r := range all {
-		if r.Exhausted = r.Exhausted && s.Outcome != string(Met); r.Exhausted {
+		r.Exhausted = r.Exhausted && s.Outcome != string(Met)
+		if r.Exhausted {
 			exhausted = append(exhausted, r)
 		} else {
 			others = append(others, r)
@@ -85,7 +86,8 @@ func resourcesOf(c *results.Capacity) []results.ResourceUse {
 func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.ResourceUse) {
 	rejected, kind := 0, ""
 	for _, k := range slices.Sorted(maps.Keys(u.Rejected)) {
-		if rejected += u.Rejected[k]; kind == "" || u.Rejected[k] > u.Rejected[kind] {
+		rejected += u.Rejected[k]
+		if kind == "" || u.Rejected[k] > u.Rejected[kind] {
 			kind = k
 		}
 	}

@@ -59,7 +59,8 @@ func (s *Search) Run(ctx context.Context, observer Observer) (*results.Capacity,
 // finish computes the plan and saves the record.
 func (s *Search) finish() error {
 	c := s.record
-	if c.Plan, c.NoPlan = nil, explainNoPlan(c); c.NoPlan.IsZero() {
+	c.Plan, c.NoPlan = nil, explainNoPlan(c)
+	if c.NoPlan.IsZero() {
 		c.Plan = planFor(c)
 	}
 	resumable := slices.Contains([]End{Interrupted, OutOfTime, Failed}, End(c.Result.End))

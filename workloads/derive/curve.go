@@ -30,7 +30,8 @@ func chooseSteps(topics []*topic) (s steps) {
 			if q.end == q.begin {
 				continue
 			}
-			if queues++; s.start.IsZero() || q.first.Before(s.start) {
+			queues++
+			if s.start.IsZero() || q.first.Before(s.start) {
 				s.start = q.first
 			}
 			if q.last.After(last) {
@@ -40,7 +41,8 @@ func chooseSteps(topics []*topic) (s steps) {
 	}
 	span := max(0, last.Sub(s.start))
 	for _, s.length = range stepLengths {
-		if s.count = int(span/s.length) + 1; (s.count-1)*queues <= maxSearches {
+		s.count = int(span/s.length) + 1
+		if (s.count-1)*queues <= maxSearches {
 			return s
 		}
 	}

@@ -34,7 +34,8 @@ func (c *cluster) readGroups(ctx context.Context, topics []*topic) error {
 		for _, name := range slices.Sorted(maps.Keys(asked[address])) {
 			g := asked[address][name]
 			subscription, subscribes := g.online.SubscriptionTable[t.name]
-			if g.subscription = subscription; subscribes || slices.Contains(withOffsets, name) {
+			g.subscription = subscription
+			if subscribes || slices.Contains(withOffsets, name) {
 				t.groups = append(t.groups, g)
 			}
 		}

@@ -291,7 +291,8 @@ func (w *writer) writeKeys(s *sample) (hasKeys bool) {
 // writeTags writes the most frequent tags. Those that a workload cannot have get other names.
 func (w *writer) writeTags(t *written) {
 	s := &t.sample
-	if t.tags = map[string]string{}; s.tags[""] == len(s.sizes) {
+	t.tags = map[string]string{}
+	if s.tags[""] == len(s.sizes) {
 		return
 	}
 	tags := slices.SortedFunc(maps.Keys(s.tags), func(a, b string) int { return cmp.Or(s.tags[b]-s.tags[a], cmp.Compare(a, b)) })
@@ -311,7 +312,8 @@ func (w *writer) writeTags(t *written) {
 		if counts[name] == 0 {
 			names = append(names, name)
 		}
-		if counts[name] += s.tags[tag]; i < maxTags {
+		counts[name] += s.tags[tag]
+		if i < maxTags {
 			t.tags[tag] = name
 		}
 	}

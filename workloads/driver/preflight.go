@@ -72,7 +72,8 @@ func TopicType(plan *workloads.Plan, topic string) MessageType {
 			all = append(all, MessageTypes(&plan.Producers[i])...)
 		}
 	}
-	switch all = slices.Compact(all); len(all) {
+	all = slices.Compact(all)
+	switch len(all) {
 	case 0:
 		return TypeNormal
 	case 1:

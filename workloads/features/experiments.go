@@ -75,13 +75,15 @@ func (t *trial) delay() i18n.Message {
 	in := t.consume(t.setUp(1, driver.TypeDelay, driver.ConsumerConfig{}))
 	var began time.Time
 	t.send(firstHalf, func(_ int, m *driver.Message) {
-		if began = cmp.Or(began, m.Called); t.feature == workloads.Timers {
+		began = cmp.Or(began, m.Called)
+		if t.feature == workloads.Timers {
 			m.DeliverAt = m.Called.Add(delay)
 		} else {
 			m.DelayLevel = 2
 		}
 	})
-	if t.expect(in, firstHalf); t.err != nil {
+	t.expect(in, firstHalf)
+	if t.err != nil {
 		return i18n.None
 	}
 	waited := in.first.Sub(began).Round(100 * time.Millisecond)
@@ -152,7 +154,8 @@ func (t *trial) rewind(byTime bool) i18n.Message {
 		to := driver.Place{Offset: count / 2}
 		if byTime { // by the broker's clock. Without such a message, At is zero and the rewind is to the start.
 			at, _, err := admin.Stored(ctx, c.Topic, in.queue, to.Offset)
-			if to = (driver.Place{At: at}); err != nil {
+			to = (driver.Place{At: at})
+			if err != nil {
 				return err
 			}
 		}

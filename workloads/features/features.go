@@ -39,7 +39,8 @@ func Run(ctx context.Context, target *Target, note func(i18n.Message)) (done []r
 	for i, e := range experiments {
 		result := results.Experiment{Feature: e.name, Outcome: results.NotOffered}
 		t := &trial{Target: target, ctx: ctx, name: fmt.Sprintf("%s-%d", target.Prefix, i)}
-		if t.feature, result.Evidence = target.choose(e.needs); !result.Evidence.IsZero() {
+		t.feature, result.Evidence = target.choose(e.needs)
+		if !result.Evidence.IsZero() {
 			done = append(done, result)
 			continue
 		}

@@ -54,7 +54,10 @@ func (f *fake) kill(_ context.Context, nodes ...string) (func() error, error) {
 			}
 		}
 	})
-	return func() error { f.locked(func() { f.down = false }); return nil }, nil
+	return func() error {
+		f.locked(func() { f.down = false })
+		return nil
+	}, nil
 }
 
 func (f *fake) CreateTopics(_ context.Context, topics []string, _ int, _ driver.MessageType) ([]string, error) {
@@ -113,7 +116,10 @@ func (f *fake) NewProducer(_ context.Context, c driver.ProducerConfig) (driver.P
 	return fakeProducer{f, c}, nil
 }
 
-func (p fakeProducer) Close(context.Context) error { p.clients--; return nil }
+func (p fakeProducer) Close(context.Context) error {
+	p.clients--
+	return nil
+}
 
 func (p fakeProducer) Send(m *driver.Message) {
 	p.mu.Lock()
@@ -180,7 +186,8 @@ func (f *fake) NewConsumer(_ context.Context, c driver.ConsumerConfig) (driver.C
 				}
 				var next []stored
 				f.locked(func() {
-					if next = f.topics[c.Topic][own[c.Group]:]; len(next) > 0 {
+					next = f.topics[c.Topic][own[c.Group]:]
+					if len(next) > 0 {
 						next, own[c.Group] = slices.Clone(next[:1]), own[c.Group]+1
 					}
 				})

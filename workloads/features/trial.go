@@ -53,7 +53,8 @@ func (t *trial) poll(repeat bool, f func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(t.ctx, stepTimeout)
 	defer cancel()
 	for t.err = f(ctx); t.err != nil && repeat; t.err = f(ctx) {
-		if time.Sleep(pollInterval); ctx.Err() != nil {
+		time.Sleep(pollInterval)
+		if ctx.Err() != nil {
 			t.err = i18n.Errorf("after %s: %w", stepTimeout, t.err)
 			return
 		}
@@ -169,7 +170,8 @@ func (t *trial) consume(c driver.ConsumerConfig) *inbox {
 		}
 		in.mu.Lock()
 		defer in.mu.Unlock()
-		if in.numbers = append(in.numbers, n); len(in.numbers) == 1 {
+		in.numbers = append(in.numbers, n)
+		if len(in.numbers) == 1 {
 			in.first, in.queue = time.Now(), driver.Queue{Broker: r.Broker, ID: r.Queue}
 		}
 		return nil
@@ -207,7 +209,8 @@ func (t *trial) expect(in *inbox, want []int) (got []int) {
 		return unwanted
 	}
 	t.poll(true, func(context.Context) error {
-		if read(); len(got) < len(want) {
+		read()
+		if len(got) < len(want) {
 			return i18n.Errorf("%d of %d expected messages arrived", len(got), len(want))
 		}
 		time.Sleep(settleTime)

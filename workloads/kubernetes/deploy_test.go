@@ -53,13 +53,15 @@ func TestExampleClusterIsConfined(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, c := range manifest.Spec.Template.Spec.Containers {
-				if containers++; c.Resources.Limits["memory"] == "" {
+				containers++
+				if c.Resources.Limits["memory"] == "" {
 					t.Errorf("%s has no memory limit", file)
 				}
 			}
 			for _, rule := range manifest.Spec.Ingress {
 				replication := len(rule.Ports) == 0 || strings.Contains(fmt.Sprint(rule.Ports), "10912")
-				if rules++; len(rule.From) != 1 || replication && !strings.Contains(fmt.Sprint(rule.From), "name:refbroker") {
+				rules++
+				if len(rule.From) != 1 || replication && !strings.Contains(fmt.Sprint(rule.From), "name:refbroker") {
 					t.Errorf("%s admits too much: %v", file, rule)
 				}
 			}

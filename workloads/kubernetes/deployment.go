@@ -57,7 +57,8 @@ func New(o Options) *Deployment {
 // Start creates the objects, and returns when all generators have connected to the coordinator. Errors in the kubeconfig, the
 // rights and the patch wrap runner.ErrUsage. Call Close also after an error.
 func (d *Deployment) Start(ctx context.Context, remote *runner.Remote) (err error) {
-	if d.o.Client, err = d.o.Resolve(ctx); ctx.Err() != nil {
+	d.o.Client, err = d.o.Resolve(ctx)
+	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	} else if err != nil {
 		return runner.UsageError(err)

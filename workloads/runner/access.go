@@ -35,7 +35,8 @@ func (c Credentials) resolve(p *profiles.Profile, broker map[string]string) (acc
 		return access, err
 	}
 	a := &p.Access
-	if a.AccessKey = cmp.Or(a.AccessKey, c.AccessKey); a.AccessKey != "" {
+	a.AccessKey = cmp.Or(a.AccessKey, c.AccessKey)
+	if a.AccessKey != "" {
 		a.SecretKey = cmp.Or(a.SecretKey, c.SecretKey)
 	}
 	switch {

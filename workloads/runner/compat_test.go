@@ -101,7 +101,8 @@ func TestPowerCutIsOmittedOnlyIfExternal(t *testing.T) {
 		plan.Phases[0].Events = []workloads.Event{{Fault: &faults.Fault{Action: faults.Kill, Target: "any master"}}}
 		p := new(profiles.Profile)
 		p.Kind = kind
-		if omitUnsupportedFaults(plan, p, onlyKill); len(plan.Faults()) != want {
+		omitUnsupportedFaults(plan, p, onlyKill)
+		if len(plan.Faults()) != want {
 			t.Errorf("%s: %v are left", kind, plan.Faults())
 		}
 	}

@@ -50,7 +50,8 @@ func (r *run) otherGroups(ctx context.Context, topics []string) (all []string, e
 	for _, topic := range topics {
 		ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 		groups, err := client.GroupsOfTopic(ctx, r.Profile.NameServers, topic)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return nil, err
 		}
 		all = append(all, slices.DeleteFunc(groups, func(group string) bool { return r.consumes(group, topic) })...)
@@ -75,7 +76,8 @@ func (r *run) announceOwnTopics(ctx context.Context, admin driver.Admin) {
 	var names []string
 	for _, t := range r.Plan.Topics {
 		name := load.OwnName(r.Profile.Namespace, t.Name, r.targetRunID())
-		if names = append(names, name); hasTopic(ctx, admin, r.existingName(t)) {
+		names = append(names, name)
+		if hasTopic(ctx, admin, r.existingName(t)) {
 			r.warn(i18n.Coded("topic.notUsed", "the existing topic %s gets no messages: the run uses its own topic %s; "+
 				"to use existing topics and groups, add --set provision=false", r.existingName(t), name))
 		}

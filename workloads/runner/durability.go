@@ -40,7 +40,8 @@ func (r *run) recordDurability() error {
 			return n.Settings["brokerRole"] == "SLAVE" && n.Settings["enableControllerMode"] != "true"
 		}
 		masters := slices.DeleteFunc(slices.Clone(r.result.Nodes), isSlave)
-		if settings = brokerSettings(masters); settings == nil {
+		settings = brokerSettings(masters)
+		if settings == nil {
 			settings = brokerSettings(r.result.Nodes) // DLedger's brokers may all report SLAVE
 		}
 	}

@@ -36,7 +36,8 @@ func PrepareFeatures(o Options, names []string) (jobs []*Job, err error) {
 			path, _, _ := strings.Cut(parsed.workload[0], "=")
 			return nil, usagef("--set %s: the experiments have no workload; set only keys of the target", path)
 		}
-		if o.Driver = mostCapableDriver(p); p.TakesRocketMQSettings() {
+		o.Driver = mostCapableDriver(p)
+		if p.TakesRocketMQSettings() {
 			o.Set = slices.Insert(o.Set, 0, "broker.enablePropertyFilter=true")
 		}
 		j, err := Prepare(o)
@@ -140,7 +141,8 @@ func (c faultInjector) killAll(ctx context.Context, nodes ...string) (restart fu
 	var effects []*profiles.Effect
 	for _, node := range nodes {
 		effect, failed := c.Cluster.Fault(ctx, faults.Fault{Action: faults.Kill, Target: node})
-		if err = errors.Join(err, failed); failed == nil {
+		err = errors.Join(err, failed)
+		if failed == nil {
 			effects = append(effects, effect)
 		}
 	}

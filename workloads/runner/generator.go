@@ -53,7 +53,10 @@ func ServeGenerator(ctx context.Context, o GeneratorOptions) error {
 	case <-ctx.Done():
 	}
 	ended := make(chan struct{})
-	go func() { g.endRun(); close(ended) }()
+	go func() {
+		g.endRun()
+		close(ended)
+	}()
 	select {
 	case <-ended:
 	case <-time.After(exitTimeout): // a client that waits for a dead broker must not keep the process alive

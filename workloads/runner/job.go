@@ -163,7 +163,8 @@ func Prepare(o Options) (*Job, error) {
 	}
 	// Missing jars are not an error yet. Starting the nodes downloads the jars, or fails.
 	ofFiles, err := o.checkSettings(j.Profile, plan, sets)
-	if j.Unchecked = err; j.Unchecked != nil && !errors.Is(j.Unchecked, javadist.ErrNoJava) {
+	j.Unchecked = err
+	if j.Unchecked != nil && !errors.Is(j.Unchecked, javadist.ErrNoJava) {
 		return nil, j.Unchecked
 	}
 	if j.access, err = o.Credentials.resolve(j.Profile, brokerOverrides(plan, sets)); err != nil {

@@ -58,7 +58,8 @@ func (j *Job) findLeftovers(ctx context.Context, inventory driver.Inventory) (de
 		}
 		id := cmp.Or(match[1:]...)
 		l := byRun[id]
-		if l.Run = id; i < len(topics) {
+		l.Run = id
+		if i < len(topics) {
 			l.Topics = append(l.Topics, name)
 		} else {
 			l.Groups = append(l.Groups, name)

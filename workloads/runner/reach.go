@@ -113,7 +113,8 @@ func (r *run) checkRoutes(ctx context.Context) error {
 		lookup, cancel := context.WithTimeout(ctx, inspectTimeout)
 		defer cancel()
 		for name, replicas := range client.Brokers(lookup, r.Profile.NameServers, r.Profile.Cluster) {
-			if topics = append(topics, name); replicas[0] != "" {
+			topics = append(topics, name)
+			if replicas[0] != "" {
 				masters[name] = replicas[0]
 			}
 		}

@@ -144,7 +144,8 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 		if abort.Err() != nil {
 			err = cmp.Or(context.Cause(ctx), err)
 		}
-		if remote.fleet.lost = remote.explainBroken(abort, err); errors.Is(err, rpc.ErrClosed) && !r.Profile.ClientOnly() {
+		remote.fleet.lost = remote.explainBroken(abort, err)
+		if errors.Is(err, rpc.ErrClosed) && !r.Profile.ClientOnly() {
 			remote.fleet.lost = i18n.CodedErrorf("coordinator.leftovers",
 				"%w; if the coordinator was killed, the run's topics and groups stay: `rmqbench cleanup` deletes them", remote.fleet.lost)
 		}
@@ -156,7 +157,8 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 	if unread != nil {
 		return errors.Join(err, unread)
 	}
-	if r.result, mirrored.Image = &mirrored, remote.image; mirrored.Finished.IsZero() {
+	r.result, mirrored.Image = &mirrored, remote.image
+	if mirrored.Finished.IsZero() {
 		mirrored.Verdict = results.Verdict{} // drop the reason "unfinished"; err is the real reason
 		if timeline, err := os.Stat(filepath.Join(r.dir, results.TimelineFile)); err != nil || timeline.Size() == 0 {
 			mirrored.Phases = nil // these phases were planned, but never measured

@@ -144,7 +144,10 @@ func awaitAttach(ctx context.Context, stream io.ReadWriteCloser) (io.ReadWriteCl
 	ctx, cancel := context.WithTimeoutCause(ctx, attachTimeout, i18n.Errorf("nothing was received for %s", attachTimeout))
 	defer cancel()
 	in, peeked := bufio.NewReader(stream), make(chan error, 1)
-	go func() { _, err := in.Peek(1); peeked <- err }() // closing standard input would not end the read
+	go func() {
+		_, err := in.Peek(1)
+		peeked <- err
+	}() // closing standard input would not end the read
 	select {
 	case err := <-peeked:
 		return struct {

@@ -114,7 +114,8 @@ type loadWatcher struct {
 func (w *loadWatcher) Note(m i18n.Message)           { w.notes = append(w.notes, m.Text) }
 func (w *loadWatcher) LoadStarting(run *results.Run) { w.starting = run }
 func (w *loadWatcher) Progress(s results.Snapshot) {
-	if w.snapshots = append(w.snapshots, s); s.Total.Acked > 0 && w.underLoad != nil {
+	w.snapshots = append(w.snapshots, s)
+	if s.Total.Acked > 0 && w.underLoad != nil {
 		w.underLoad()
 		w.underLoad = nil
 	}
@@ -198,7 +199,10 @@ func TestRemoteRunEndsEarly(t *testing.T) {
 			o.Abort = abort
 			interrupt, cut := func() { cancel(errors.New("Ctrl-C")) }, func() { _ = rig.stream.Close() }
 			rec, err := must(Prepare(o)).Run(ctx, &loadWatcher{underLoad: map[string]func(){
-				"interrupt": interrupt, "abort": func() { interrupt(); cancelAbort() },
+				"interrupt": interrupt, "abort": func() {
+					interrupt()
+					cancelAbort()
+				},
 				"stream": cut, "coordinator": cut, "generator": rig.killGenerator,
 			}[c.name]})
 			if rec == nil || (err != nil) != c.recovered {
@@ -363,7 +367,10 @@ func TestRemoteAsksForConsent(t *testing.T) {
 	for _, refusal := range []error{errors.New("no"), nil} {
 		o, asked := rig.options(t, "duration: 100ms"), make(chan string, 1)
 		o.Set = []string{"namesrv=" + rig.cluster.NameServer(), "provision=false", "consumers={}"}
-		o.Confirm = func(_ context.Context, consequences i18n.Message) error { asked <- consequences.Text; return refusal }
+		o.Confirm = func(_ context.Context, consequences i18n.Message) error {
+			asked <- consequences.Text
+			return refusal
+		}
 		rec, err := must(Prepare(o)).Run(t.Context(), nil)
 		if refused := refusal != nil; errors.Is(err, ErrUsage) != refused || (rec == nil) != refused {
 			t.Errorf("with the response %v: %v", refusal, err)

@@ -150,7 +150,8 @@ func (r *run) createRecord() (err error) {
 	r.result.Started = time.Now().UTC()
 	id := results.ID(r.result.Started, r.Plan.Name, r.Profile.Name)
 	// With --out, nothing makes the ID unique, so add a suffix. Baselines and exports identify runs by their IDs.
-	if r.dir = r.Options.Out; r.dir != "" {
+	r.dir = r.Options.Out
+	if r.dir != "" {
 		r.result.ID = cmp.Or(r.id, id+"-"+r.suffix)
 	} else if r.dir, err = results.NewDir(id); err != nil {
 		return err
@@ -269,7 +270,8 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 	}
 	if r.Options.Calibration != "" {
 		var why string
-		if r.result.Calibration, why = calibrate.Load(r.Options.Calibration, data, time.Now()); r.result.Calibration == nil {
+		r.result.Calibration, why = calibrate.Load(r.Options.Calibration, data, time.Now())
+		if r.result.Calibration == nil {
 			r.log.Info("this machine is not calibrated", "reason", why)
 		}
 	}

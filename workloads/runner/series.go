@@ -162,7 +162,8 @@ func (s *series) runVariant(ctx context.Context, jobs []*Job, round *Round) erro
 			if err := j.Options.Fleet.Err(); err != nil {
 				return i18n.Errorf("the series cannot go on: %w; --resume makes the runs that are missing", err)
 			}
-			if result.Noisy = j.Options.Remote == nil && !s.awaitIdle(ctx); ctx.Err() != nil {
+			result.Noisy = j.Options.Remote == nil && !s.awaitIdle(ctx)
+			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
 			result.Record, result.Err = j.WithOut(dir).newRun(s.Observer.RunStarting(j), shared).execute(ctx)

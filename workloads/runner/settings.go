@@ -251,7 +251,8 @@ func (r *run) timingSettings() (map[string]string, error) {
 	all, brokers := map[string]string{}, brokerSettings(r.result.Nodes)
 	for key := range timingForms {
 		differs := func(b map[string]string) bool { return b[key] != brokers[0][key] }
-		if all[key] = r.overrides.declared[key]; len(brokers) > 0 && !slices.ContainsFunc(brokers, differs) {
+		all[key] = r.overrides.declared[key]
+		if len(brokers) > 0 && !slices.ContainsFunc(brokers, differs) {
 			all[key] = brokers[0][key]
 		}
 	}
@@ -285,7 +286,10 @@ func foldCommonSettings(all map[string]string, brokers []string) map[string]stri
 	}
 	for name, value := range all {
 		key, first := strings.CutPrefix(name, brokers[0]+".")
-		differs := func(broker string) bool { v, ok := all[broker+"."+key]; return !ok || v != value }
+		differs := func(broker string) bool {
+			v, ok := all[broker+"."+key]
+			return !ok || v != value
+		}
 		if !first || slices.Contains(locationSettings, key) || slices.ContainsFunc(brokers, differs) {
 			continue
 		}

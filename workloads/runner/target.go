@@ -359,7 +359,8 @@ func (r *run) inspect(ctx context.Context, cluster profiles.Cluster) {
 	state, known := BrokerState{Masters: len(brokers)}, len(brokers) > 0
 	for _, replicas := range brokers {
 		state.Replicas = max(state.Replicas, len(replicas))
-		if known = known && !r.Profile.ClientOnly(); known {
+		known = known && !r.Profile.ClientOnly()
+		if known {
 			end, err := client.LogEnd(ctx, replicas[0])
 			state.LogBytes, known = state.LogBytes+end, err == nil
 		}

@@ -143,7 +143,8 @@ func parseAxes(workload string, set, vary []string) ([]axis, error) {
 		if slices.ContainsFunc(all, func(a axis) bool { return a.key == next.key }) {
 			return nil, i18n.Errorf("--vary %s is given twice: put all its values into one", next.key)
 		}
-		if variants *= len(values); variants > maxVariants {
+		variants *= len(values)
+		if variants > maxVariants {
 			return nil, i18n.Errorf("--vary gives more than %d combinations: vary fewer values at once", maxVariants)
 		}
 		all = append(all, next)

@@ -26,7 +26,8 @@ func TestDelay(t *testing.T) {
 				d.add(time.Minute)
 				start := time.Now()
 				time.AfterFunc(time.Second, func() { d.add(tt.change) })
-				if d.wait(start, d.current()); time.Since(start) != tt.want {
+				d.wait(start, d.current())
+				if time.Since(start) != tt.want {
 					t.Errorf("delayed for %s, want %s", time.Since(start), tt.want)
 				}
 			})

@@ -78,7 +78,8 @@ func attachImage(dir string, size int64) (*os.File, error) {
 		if err = unix.IoctlLoopConfigure(int(device.Fd()), config); err == nil {
 			return device, nil
 		}
-		if _ = device.Close(); !errors.Is(err, unix.EBUSY) {
+		_ = device.Close()
+		if !errors.Is(err, unix.EBUSY) {
 			return nil, err
 		}
 	}

@@ -44,7 +44,10 @@ func (s *Sandbox) Do(f func()) {
 		return
 	}
 	done := make(chan struct{})
-	s.work <- func() { defer close(done); f() }
+	s.work <- func() {
+		defer close(done)
+		f()
+	}
 	<-done
 }
 
@@ -81,7 +84,10 @@ func (s *Sandbox) InjectDiskFault(f faults.Fault) (undo func() error, err error)
 	switch {
 	case s != nil && f.Action == faults.SlowDisk && s.opt.SlowDisk:
 		s.syncDelay.add(f.By)
-		return func() error { s.syncDelay.add(-f.By); return nil }, nil
+		return func() error {
+			s.syncDelay.add(-f.By)
+			return nil
+		}, nil
 	case s != nil && f.Action == faults.FullDisk && s.opt.DiskDir != "":
 		return s.fillDisk()
 	}

@@ -56,7 +56,10 @@ func goOnOwnThread(f func()) {
 		}
 		defer runtime.UnlockOSThread()
 		started := make(chan struct{})
-		goOnOwnThread(func() { close(started); f() })
+		goOnOwnThread(func() {
+			close(started)
+			f()
+		})
 		<-started
 	}()
 }

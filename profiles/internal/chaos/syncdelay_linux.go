@@ -102,7 +102,10 @@ func serveNotifications(fd int, d *delay) {
 		}
 		if by := d.current(); by > 0 {
 			intercepted := time.Now()
-			go func() { d.wait(intercepted, by); resumeCall(fd, call.id) }()
+			go func() {
+				d.wait(intercepted, by)
+				resumeCall(fd, call.id)
+			}()
 		} else {
 			resumeCall(fd, call.id)
 		}

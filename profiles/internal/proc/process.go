@@ -105,7 +105,8 @@ func Start(c Config) (*Process, error) {
 			earlier = fileSizes(c.Dir, c.OwnLogs)
 			wait, p.err = startChild(cmd)
 		})
-		if started <- p.err; p.err == nil {
+		started <- p.err
+		if p.err == nil {
 			p.err = wait()
 			c.OnThread(func() { log.copyErrors(c.Dir, c.OwnLogs, earlier) }) // Dir may be mounted only there
 		}

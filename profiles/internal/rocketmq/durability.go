@@ -44,7 +44,10 @@ func (a *adapter) Promise(broker map[string]string) target.Promise {
 	if SameValue(broker["flushDiskType"], "SYNC_FLUSH") {
 		p.Level = target.Fsync
 	}
-	isOne := func(key string) bool { n, err := strconv.Atoi(broker[key]); return err == nil && n < 2 } // 4.x has neither key
+	isOne := func(key string) bool {
+		n, err := strconv.Atoi(broker[key])
+		return err == nil && n < 2
+	} // 4.x has neither key
 	controlled, canShrink := isTrue(broker, "enableControllerMode"), false
 	switch {
 	case a.spec.Kind != target.External && len(a.replicasOf(a.spec.WithRole(target.RoleBroker)[0])) == 1:

@@ -45,7 +45,8 @@ func (v *inspector) Roles(ctx context.Context) (r *target.Roles, err error) {
 	if r.Groups, err = v.Groups(ctx); err != nil {
 		return r, err
 	}
-	if r.Leader = v.findLeader(ctx); r.Leader == "" {
+	r.Leader = v.findLeader(ctx)
+	if r.Leader == "" {
 		return r, nil
 	}
 	for i := range r.Groups {
@@ -106,7 +107,8 @@ func (v *inspector) findLeader(ctx context.Context) (leader string) {
 	var all sync.WaitGroup
 	for i, address := range v.Controllers {
 		all.Go(func() {
-			if responses[i], _ = v.at(address).ControllerMetadata(ctx); responses[i].IsLeader {
+			responses[i], _ = v.at(address).ControllerMetadata(ctx)
+			if responses[i].IsLeader {
 				cancel()
 			}
 		})

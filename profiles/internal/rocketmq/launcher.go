@@ -166,7 +166,8 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 	}
 	if n.Role == target.RoleBroker {
 		launch.Argv = append(launch.Argv, "-n", l.addresses(target.RoleNameServer, all))
-		if launch.CommitLog = "store/commitlog"; l.spec.UsesDLedger(n) {
+		launch.CommitLog = "store/commitlog"
+		if l.spec.UsesDLedger(n) {
 			launch.CommitLog = "store/dledger-*/data"
 		}
 	}

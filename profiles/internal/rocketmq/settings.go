@@ -124,8 +124,11 @@ func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[stri
 		}
 		if !problem.Unknown || n.ConfLines[key] == 0 || k.findOverride(n, key) != nil {
 			problems = append(problems, problem)
-		} else if delete(requested, key); k.check.Ignored != nil {
-			k.check.Ignored(problem)
+		} else {
+			delete(requested, key)
+			if k.check.Ignored != nil {
+				k.check.Ignored(problem)
+			}
 		}
 	}
 	if len(problems) > 0 {

@@ -151,7 +151,8 @@ func TestActions(t *testing.T) {
 			}
 		}
 		all := strings.Fields(want)
-		if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(all))) {
+		slices.Sort(got)
+		if !slices.Equal(got, slices.Sorted(slices.Values(all))) {
 			t.Errorf("%s: %q, want %q", topic, got, want)
 		}
 	}
@@ -392,7 +393,8 @@ func TestChanges(t *testing.T) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
-	if must(t, u.Delete("a")); u.Find("a") != nil {
+	must(t, u.Delete("a"))
+	if u.Find("a") != nil {
 		t.Error("a is still there")
 	}
 	if user, err := NewUser(Account{UserInfo: protocol.UserInfo{Username: "a"}}); err == nil {

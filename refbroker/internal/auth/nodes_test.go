@@ -79,7 +79,10 @@ type scriptedConn struct {
 func (c *scriptedConn) Read(b []byte) (int, error)  { return c.in.Read(b) }
 func (c *scriptedConn) Write(b []byte) (int, error) { return len(b), nil }
 func (c *scriptedConn) RemoteAddr() net.Addr        { return &net.TCPAddr{IP: here.AsSlice(), Port: 1} }
-func (c *scriptedConn) Close() error                { c.closed = true; return nil }
+func (c *scriptedConn) Close() error {
+	c.closed = true
+	return nil
+}
 
 // shakeHands returns the errors of the caller and of the listener, and what each of them has sent.
 func shakeHands(caller, listener *NodeGate, dialed, accepted Stream) (errs [2]error, sent [2][]byte) {

@@ -203,7 +203,8 @@ func (u *User) ruleFor(n *Permission, from netip.Addr) (denied *rule) {
 			return r
 		}
 		denied = r
-		if open &^= r.actions; open == 0 || r.actions&actAll != 0 {
+		open &^= r.actions
+		if open == 0 || r.actions&actAll != 0 {
 			return denied
 		}
 	}

@@ -89,7 +89,8 @@ func (u *Users) Load(path string) error {
 	all := map[string]*User{}
 	for _, a := range saved.Users {
 		user, bad := NewUser(a)
-		if err = errors.Join(err, bad); bad == nil {
+		err = errors.Join(err, bad)
+		if bad == nil {
 			all[a.Username] = user
 		}
 	}

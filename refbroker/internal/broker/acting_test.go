@@ -20,7 +20,10 @@ func TestNameServersLoseMaster(t *testing.T) {
 		c.EnableSlaveActingMaster, c.SyncBrokerMemberGroupPeriod, c.SlaveSyncInterval = true, 20, 20
 	}
 	master := startPeer(t, brokertest.WithNameServer(names, acting))
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); acting(c) }))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		brokertest.AsSlave(c)
+		acting(c)
+	}))
 	master.Send("T", 0, "one", "")
 	master.b.tables.Groups.GetOrCreate("reader")
 	eventually(t, "the slave has it all", func() bool {
@@ -55,8 +58,15 @@ func withFastActingMaster(c *Config) {
 func TestPopActingMaster(t *testing.T) {
 	t.Parallel()
 	names := brokertest.StartNameServer(t)
-	acting := func(c *Config) { withFastActingMaster(c); withManualRevive(c) }
-	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u"; brokertest.WithFastRevive(c); withManualRevive(c) }))
+	acting := func(c *Config) {
+		withFastActingMaster(c)
+		withManualRevive(c)
+	}
+	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		c.BrokerName = "broker-u"
+		brokertest.WithFastRevive(c)
+		withManualRevive(c)
+	}))
 	other.SendAll("T", "first")
 	other.PopAll("G", "T", 1, func(_ *protocol.Message, info *protocol.PopInfo) {
 		other.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", info), nil)
@@ -96,8 +106,14 @@ func TestPopActingMaster(t *testing.T) {
 func TestPopActingMasterOfOtherTopics(t *testing.T) {
 	t.Parallel()
 	names := brokertest.StartNameServer(t)
-	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u"; withFastActingMaster(c) }))
-	third := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerName = "broker-v"; withFastActingMaster(c) }))
+	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		c.BrokerName = "broker-u"
+		withFastActingMaster(c)
+	}))
+	third := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		c.BrokerName = "broker-v"
+		withFastActingMaster(c)
+	}))
 	third.Send("T", 0, "first", "")
 	cfg := brokertest.Config(storetest.TempDir(t))
 	brokertest.WithNameServer(names, withFastActingMaster)(&cfg)

@@ -253,7 +253,10 @@ func TestStrictLocks(t *testing.T) {
 	names := brokertest.StartNameServer(t)
 	strict := func(c *Config) { c.LockInStrictMode, c.TotalReplicas = true, 2 }
 	master := startPeer(t, brokertest.WithNameServer(names, strict))
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); strict(c) }))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		brokertest.AsSlave(c)
+		strict(c)
+	}))
 	eventually(t, "the name server to know both", func() bool { return len(master.b.registrar.OtherReplicas(t.Context())) == 1 })
 	ask := func(p *peer, code protocol.RequestCode, client string, alone bool) int {
 		var result protocol.LockBatchResult

@@ -73,11 +73,13 @@ func TestSlowGroups(t *testing.T) {
 	may := func() [2]bool {
 		return [2]bool{p.b.tables.Groups.Get("slow").ConsumeEnable, p.b.tables.Groups.Get("quick").ConsumeEnable}
 	}
-	if p.b.pull.DisableSlowGroups(); may() != [2]bool{true, true} {
+	p.b.pull.DisableSlowGroups()
+	if may() != [2]bool{true, true} {
 		t.Error("groups are stopped without the setting")
 	}
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("disableConsumeIfConsumerReadSlowly=true\n"))
-	if p.b.pull.DisableSlowGroups(); may() != [2]bool{false, true} {
+	p.b.pull.DisableSlowGroups()
+	if may() != [2]bool{false, true} {
 		t.Errorf("slow and quick may consume: %v", may())
 	}
 }

@@ -110,7 +110,10 @@ func TestMasterWithoutADisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	old := &peer{brokertest.NewClient(t, b, b.store), b}
-	t.Cleanup(func() { old.Conn.Close(); b.Close() }) //nolint:errcheck // its store cannot be closed cleanly
+	t.Cleanup(func() {
+		old.Conn.Close()
+		b.Close()
+	}) //nolint:errcheck // its store cannot be closed cleanly
 	next := startWith(t, g.ReplicaConfig())
 	old.awaitInSync(2)
 	old.Send("T", 0, "m0", "")

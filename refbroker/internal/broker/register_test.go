@@ -178,7 +178,10 @@ func TestRegisteredPermission(t *testing.T) {
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = names.Addr().String() })
 	p.Send("T", 0, "m", "")
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerPermission=4\n"))
-	eventually(t, "a route with perm 4", func() bool { got := p.route(names, "T"); return len(got) == 1 && got[0].Perm == 4 })
+	eventually(t, "a route with perm 4", func() bool {
+		got := p.route(names, "T")
+		return len(got) == 1 && got[0].Perm == 4
+	})
 	if resp := p.Call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerConfigPath=/x\n")); resp.Status != protocol.RespNoPermission {
 		t.Errorf("blacklisted key: code %d", resp.Status)
 	}

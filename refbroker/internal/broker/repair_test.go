@@ -182,7 +182,10 @@ func TestSyncMasterRepairsFromSlave(t *testing.T) {
 				return cfg
 			}
 			masterCfg := configure(func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 })
-			slaveCfg := configure(func(c *Config) { brokertest.AsSlave(c); c.SlaveSyncInterval = 20 })
+			slaveCfg := configure(func(c *Config) {
+				brokertest.AsSlave(c)
+				c.SlaveSyncInterval = 20
+			})
 			master, slave := startWith(t, masterCfg), startWith(t, slaveCfg)
 			awaitSlave := func() {
 				eventually(t, "the slave follows", func() bool { return master.isMaster() && master.b.ha.Status().InSync == 1 })

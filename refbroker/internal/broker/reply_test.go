@@ -146,7 +146,11 @@ func TestReplyFailures(t *testing.T) {
 		{"too late for the timer", "b", replyHeader("takes", protocol.PropTimerDelaySec, "999999999"), 0, "", false},
 		{"no level", "b", replyHeader("takes", protocol.PropDelay, "soon"), 1, "the property DELAY is no number, want the level of a delay", false},
 		{"no body", "", replyHeader("takes"), 1, "the message has no body", false},
-		{"any queue", "b", func() *protocol.SendMessageRequestHeader { h := replyHeader("takes"); h.QueueID = -1; return h }(), 0, "", true},
+		{"any queue", "b", func() *protocol.SendMessageRequestHeader {
+			h := replyHeader("takes")
+			h.QueueID = -1
+			return h
+		}(), 0, "", true},
 	} {
 		resp := p.reply(true, tc.h, tc.body)
 		id, _ := resp.Fields.Get("msgId")

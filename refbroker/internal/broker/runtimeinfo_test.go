@@ -67,7 +67,10 @@ func (p *peer) runtimeInfo() map[string]string {
 // TestSettingsForTools: the settings for mqadmin override those from a Java broker's file.
 func TestSettingsForTools(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.File, _ = conf.Parse("f", []byte("useTLS=false")); c.Enable = "true" })
+	p := startPeer(t, func(c *Config) {
+		c.File, _ = conf.Parse("f", []byte("useTLS=false"))
+		c.Enable = "true"
+	})
 	got, err := conf.Parse("answer", p.MustCall(protocol.CodeGetBrokerConfig, nil, nil).Body)
 	if err != nil {
 		t.Fatal(err)

@@ -148,7 +148,8 @@ func TestStoredProperties(t *testing.T) {
 			key, _ := protocol.Property(got, protocol.PropUniqKey)
 			want = strings.Replace(want, "*", key, 1)
 		}
-		if want = withChecksum(want, got); got != want {
+		want = withChecksum(want, got)
+		if got != want {
 			t.Errorf("%s: stored %q, want %q", tc.name, got, want)
 		}
 	}
@@ -275,7 +276,8 @@ func TestWaitProperty(t *testing.T) {
 	t.Parallel()
 	for value, alone := range map[string]bool{"true": false, "True": false, "false": true, "False": true, "0": true} {
 		var p put.Properties
-		if p.Parse(props("WAIT", value)); p.NoWait != alone {
+		p.Parse(props("WAIT", value))
+		if p.NoWait != alone {
 			t.Errorf("WAIT=%s: waits for nobody: %v", value, p.NoWait)
 		}
 	}
@@ -308,7 +310,8 @@ func TestInnerBatch(t *testing.T) {
 			body = protocol.AppendBatchItem(body, 0, []byte(fmt.Sprint("item ", i)), "")
 		}
 		h := brokertest.SendHeader("B", 0, "")
-		if h.Batch = true; uniq != "" {
+		h.Batch = true
+		if uniq != "" {
 			h.Properties = props("UNIQ_KEY", uniq)
 		}
 		resp := p.Invoke(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: body})

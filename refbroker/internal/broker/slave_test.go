@@ -28,7 +28,10 @@ func TestSlave(t *testing.T) {
 	t.Parallel()
 	names := brokertest.StartNameServer(t)
 	master := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); c.SlaveSyncInterval = 20 }))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		brokertest.AsSlave(c)
+		c.SlaveSyncInterval = 20
+	}))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	for _, body := range []string{"one", "two", "three"} {
 		master.Send("T", 1, body, "")
@@ -118,7 +121,10 @@ func TestSlaveDeletesOrphanQueues(t *testing.T) {
 	t.Parallel()
 	names := brokertest.StartNameServer(t)
 	master := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); c.SlaveSyncInterval = 20 }))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		brokertest.AsSlave(c)
+		c.SlaveSyncInterval = 20
+	}))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	master.Send("T", 0, "stays", "")
 	master.Send("T", 0, "later", props("DELAY", "18"))
@@ -142,7 +148,10 @@ func TestMasterWithoutItsStore(t *testing.T) {
 	brokertest.OwnAddress(t)(&cfg)
 	cfg.NamesrvAddr, cfg.BrokerRole, cfg.InSyncReplicas = names.Addr().String(), config.RoleSyncMaster, 2
 	master := startWith(t, cfg)
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); c.SlaveSyncInterval = 20 }))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		brokertest.AsSlave(c)
+		c.SlaveSyncInterval = 20
+	}))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	master.Send("T", 0, "m", "")
 	master.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
@@ -300,7 +309,10 @@ func TestManyTopics(t *testing.T) {
 	t.Parallel()
 	names := brokertest.StartNameServer(t)
 	master := startPeer(t, brokertest.WithNameServer(names, func(*Config) {}))
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); c.SlaveSyncInterval = 20 }))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		brokertest.AsSlave(c)
+		c.SlaveSyncInterval = 20
+	}))
 	many := brokertest.NumberedTopics(0, meta.PageSize)
 	master.b.tables.Topics.Update(slices.Collect(maps.Values(many))...)
 	eventually(t, "all topics on the slave", func() bool {

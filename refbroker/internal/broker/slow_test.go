@@ -41,7 +41,10 @@ func TestActingMaster(t *testing.T) {
 	cfg := brokertest.Config(storetest.TempDir(t))
 	brokertest.WithNameServer(names, acting)(&cfg)
 	master := startWith(t, cfg)
-	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { brokertest.AsSlave(c); acting(c) }))
+	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		brokertest.AsSlave(c)
+		acting(c)
+	}))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 
 	due := time.Now().Add(15 * time.Second)
@@ -194,7 +197,10 @@ func TestDeliveryWaitsForReplicas(t *testing.T) {
 		}
 	}
 	master.b.ha.SetSyncStateSet(set, epoch+2)
-	eventually(t, "the end of the delivery", func() bool { next, _ := master.b.delay.Progress(1); return next == 1 })
+	eventually(t, "the end of the delivery", func() bool {
+		next, _ := master.b.delay.Progress(1)
+		return next == 1
+	})
 	master.WantBodies([]string{"later"})
 }
 

@@ -70,7 +70,10 @@ func TestTimer(t *testing.T) {
 // TestTimerRejections checks the responses to messages that the timer does not take.
 func TestTimerRejections(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, withFineTimer, func(c *Config) { c.TimerMaxDelaySec = 100; c.TimerCongestNumEachSlot = 2 })
+	p := startPeer(t, withFineTimer, func(c *Config) {
+		c.TimerMaxDelaySec = 100
+		c.TimerCongestNumEachSlot = 2
+	})
 	off := startPeer(t, func(c *Config) { c.TimerWheelEnable = false })
 	past := strconv.FormatInt(time.Now().UnixMilli()-1000, 10)
 	const illegal = "timer message illegal, the delay time should not be bigger than the max delay 100000ms; " +

@@ -102,7 +102,8 @@ func TestTransaction(t *testing.T) {
 	}
 	var all, users int64
 	p.b.stats.EachConsumed(func(_ protocol.TopicGroup, messages, _ int64) { all += messages })
-	if users, _ = strconv.ParseInt(p.runtimeInfo()["msgGetTotalTodayNow"], 10, 64); users == 0 || users >= all {
+	users, _ = strconv.ParseInt(p.runtimeInfo()["msgGetTotalTodayNow"], 10, 64)
+	if users == 0 || users >= all {
 		t.Errorf("%d messages got, %d of them by users", all, users)
 	}
 }

@@ -427,10 +427,12 @@ func (b *Budget) startStallPeriod() {
 func (b *Budget) checkStall() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.watching = false; len(b.waiters) == 0 {
+	b.watching = false
+	if len(b.waiters) == 0 {
 		return
 	}
-	if b.rounds++; !b.granted || b.rounds%starvationRounds == 0 {
+	b.rounds++
+	if !b.granted || b.rounds%starvationRounds == 0 {
 		held, sum := make(map[*Account]int64, len(b.accounts)), int64(0)
 		for a := range b.accounts {
 			held[a] = a.minHeld.Load()

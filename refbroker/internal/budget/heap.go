@@ -59,12 +59,16 @@ func ManageHeap(ctx context.Context) {
 			live := int64(heap[0].Value.Uint64() + heap[1].Value.Uint64())
 			debug.SetMemoryLimit(softLimit(max(limit, minHeap), live))
 		}
-		if burst = max(burst, peak); burst < minBurst || peak > burst/4 {
+		burst = max(burst, peak)
+		if burst < minBurst || peak > burst/4 {
 			calm = 0
-		} else if calm++; calm == idlePeriods {
-			runtime.GC() // a sync.Pool keeps its contents for one collection
-			debug.FreeOSMemory()
-			burst, calm = 0, 0
+		} else {
+			calm++
+			if calm == idlePeriods {
+				runtime.GC() // a sync.Pool keeps its contents for one collection
+				debug.FreeOSMemory()
+				burst, calm = 0, 0
+			}
 		}
 	}
 }

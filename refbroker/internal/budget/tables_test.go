@@ -18,7 +18,8 @@ func TestTablesShareTheirBound(t *testing.T) {
 	}
 	want("the large table leaves an eighth", &large, 100)
 	want("the small table takes the rest", &small, 200)
-	if small.Add(40); !small.HasSpareRoom() || large.HasSpareRoom() {
+	small.Add(40)
+	if !small.HasSpareRoom() || large.HasSpareRoom() {
 		t.Error("only the small table should have spare room")
 	}
 	large.Set(5000)

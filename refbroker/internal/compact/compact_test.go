@@ -354,7 +354,10 @@ func TestInvalidDirectories(t *testing.T) {
 		want string
 	}{
 		{"no records", func(d *vfstest.Disk) error { return d.Rename("/log/T/0", "/log/T/moved") }, "has no readable message"},
-		{"another name", func(d *vfstest.Disk) error { _, err := d.Create("/log/T/0/notes"); return err }, "does not belong here"},
+		{"another name", func(d *vfstest.Disk) error {
+			_, err := d.Create("/log/T/0/notes")
+			return err
+		}, "does not belong here"},
 		{"another size", func(d *vfstest.Disk) error {
 			f, err := d.Open("/units/T/0" + first)
 			return errors.Join(err, f.Truncate(100))

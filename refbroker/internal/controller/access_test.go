@@ -57,7 +57,10 @@ func TestRequestsNeedCredentials(t *testing.T) {
 // Both ends log what to set.
 func TestStrangerOnRaftPort(t *testing.T) {
 	t.Parallel()
-	g := newTestGroup(t, 3, func(c *Config) { withCredentials(c); c.Nodes.AllowUnauthenticatedNodes = true })
+	g := newTestGroup(t, 3, func(c *Config) {
+		withCredentials(c)
+		c.Nodes.AllowUnauthenticatedNodes = true
+	})
 	g.leader()
 	names := func(log *events, msg string) bool {
 		lines := log.find(msg)

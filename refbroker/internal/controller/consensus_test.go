@@ -18,7 +18,8 @@ type fullDisk struct {
 }
 
 func (f *fullDisk) SetUint64(key []byte, n uint64) error {
-	if f.failures--; f.failures >= 0 {
+	f.failures--
+	if f.failures >= 0 {
 		return syscall.ENOSPC
 	}
 	return f.StableStore.SetUint64(key, n)
@@ -53,7 +54,10 @@ func TestRetryingStableStore(t *testing.T) {
 // abandonedFuture is a future that Raft never completes.
 type abandonedFuture struct{ never chan struct{} }
 
-func (f abandonedFuture) Error() error { <-f.never; return nil }
+func (f abandonedFuture) Error() error {
+	<-f.never
+	return nil
+}
 
 // A stopping controller does not wait for futures that Raft never completes.
 func TestAbandonedFuture(t *testing.T) {

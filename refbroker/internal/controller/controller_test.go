@@ -78,7 +78,10 @@ func (e *events) Handle(_ context.Context, r slog.Record) error {
 	for _, a := range e.with {
 		line[a.Key] = a.Value.String()
 	}
-	r.Attrs(func(a slog.Attr) bool { line[a.Key] = a.Value.String(); return true })
+	r.Attrs(func(a slog.Attr) bool {
+		line[a.Key] = a.Value.String()
+		return true
+	})
 	root := e.root()
 	root.mu.Lock()
 	defer root.mu.Unlock()
@@ -403,7 +406,10 @@ func TestFailover(t *testing.T) {
 		end   func(*fakeBroker)
 	}{
 		{causeDisconnected, (*fakeBroker).kill},
-		{causeHeartbeatTimeout, func(b *fakeBroker) { b.hang(); b.beat(100 * time.Millisecond) }}, // its last one
+		{causeHeartbeatTimeout, func(b *fakeBroker) {
+			b.hang()
+			b.beat(100 * time.Millisecond)
+		}}, // its last one
 	} {
 		t.Run(tc.cause, func(t *testing.T) {
 			t.Parallel()
@@ -482,7 +488,8 @@ func TestRestart(t *testing.T) {
 	}
 	for i := range g.nodes {
 		wasUp := g.nodes[i] != nil
-		if g.start(i); wasUp {
+		g.start(i)
+		if wasUp {
 			t.Error("it was still there")
 		}
 	}

@@ -182,7 +182,10 @@ func (c *cleanEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 		}
 		return nil, statusOK
 	}
-	if !slices.ContainsFunc(c.IDs, func(id int64) bool { _, known := s.Replicas[id]; return known }) {
+	if !slices.ContainsFunc(c.IDs, func(id int64) bool {
+		_, known := s.Replicas[id]
+		return known
+	}) {
 		return s, rejected(protocol.RespControllerInvalidCleanBrokerMetadata, "no replica has broker id %d", c.IDs[0])
 	}
 	for _, id := range c.IDs {

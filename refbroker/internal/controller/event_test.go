@@ -114,7 +114,11 @@ func TestEvents(t *testing.T) {
 		{"clean one though it lives", three(), event{Clean: &cleanEvent{IDs: []int64{3}, EvenIfAlive: true, Alive: []int64{1, 2, 3}}},
 			with(func(s *syncStateInfo) { delete(s.Replicas, 3) }), 0},
 		{"clean the dead master", three(), event{Clean: &cleanEvent{IDs: []int64{1}}},
-			with(func(s *syncStateInfo) { delete(s.Replicas, 1); masterless(s); s.InSync, s.SetEpoch = []int64{2}, 6 }), 0},
+			with(func(s *syncStateInfo) {
+				delete(s.Replicas, 1)
+				masterless(s)
+				s.InSync, s.SetEpoch = []int64{2}, 6
+			}), 0},
 		{"clean one by one", three(), event{Clean: &cleanEvent{IDs: []int64{1, 2, 3}}}, gone, 0},
 		{"from the future", three(), event{}, nil, 3},
 	} {

@@ -145,7 +145,8 @@ func TestLostTogether(t *testing.T) {
 func TestHeartbeatWithoutTimeout(t *testing.T) {
 	t.Parallel()
 	var h protocol.BrokerHeartbeatRequestHeader
-	if _ = h.Decode(nil); protocol.Millis(h.TimeoutMillis) != defaultTimeout {
+	_ = h.Decode(nil)
+	if protocol.Millis(h.TimeoutMillis) != defaultTimeout {
 		t.Errorf("the timeout is %d ms, want %s", h.TimeoutMillis, defaultTimeout)
 	}
 }

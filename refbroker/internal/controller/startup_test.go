@@ -231,7 +231,8 @@ func TestLogWithAGap(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := g.nodes[0].consensus.Load().raft
-		if ends = append(ends, r.LastIndex()); id == 2 {
+		ends = append(ends, r.LastIndex())
+		if id == 2 {
 			if err := r.Snapshot().Error(); err != nil {
 				t.Fatal(err)
 			}

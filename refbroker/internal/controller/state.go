@@ -146,7 +146,8 @@ func (t *stateMachine) Apply(l *raft.Log) any {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	o := applyResult{before: t.sets[e.Broker]}
-	if o.after, o.status = e.apply(o.before); o.after == nil {
+	o.after, o.status = e.apply(o.before)
+	if o.after == nil {
 		delete(t.sets, e.Broker)
 	} else {
 		t.sets[e.Broker] = o.after

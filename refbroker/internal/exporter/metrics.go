@@ -65,7 +65,8 @@ func newLabelGatherer(source prometheus.Gatherer, labels map[string]string, forP
 	g := &labelGatherer{Gatherer: source, log: log}
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
 		text := toValidUTF8(labels[name])
-		if name = toValidUTF8(name); forPrometheus {
+		name = toValidUTF8(name)
+		if forPrometheus {
 			name = illegalInLabelName.ReplaceAllString(name, "_")
 		}
 		g.labels = append(g.labels, &dto.LabelPair{Name: &name, Value: &text})

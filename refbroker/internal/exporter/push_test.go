@@ -147,7 +147,10 @@ func TestDelta(t *testing.T) {
 		{e.count, errors.New("gone"), "[1 2 1] 4 "},
 		{e.count, errors.New("gone"), "[2 4 2] 8 "},
 		{e.count, nil, "[3 6 3] 12 "},
-		{func() { e.in.Reset(); e.count() }, nil, "[1 2 1] 4 "},
+		{func() {
+			e.in.Reset()
+			e.count()
+		}, nil, "[1 2 1] 4 "},
 	} {
 		step.change()
 		lost = step.lost

@@ -68,7 +68,8 @@ func TestBecomeMasterWithPartialRecord(t *testing.T) {
 		for {
 			view := master.st.View(whole, 4)
 			next := whole + int64(be.Uint32(view.Bytes))
-			if view.Release(); next > 1000+13*k {
+			view.Release()
+			if next > 1000+13*k {
 				break
 			}
 			whole = next

@@ -372,7 +372,8 @@ func (s *stream) processBuffer() error {
 			}
 			p += header
 			if f.offset != s.at || s.auto && f.epoch != s.epoch.Epoch {
-				if run, err = nil, s.write(run); err != nil {
+				run, err = nil, s.write(run)
+				if err != nil {
 					return err
 				}
 			}

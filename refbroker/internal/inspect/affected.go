@@ -106,7 +106,8 @@ func (v *verifier) addAffected(q *queueCheck, first, count int64, damaged bool) 
 // finishAffected sorts the sets of messages, and reports the lost ones.
 func (v *verifier) finishAffected() error {
 	r := v.report
-	if r.Damaged, r.Lost = r.Damaged.sorted(), r.Lost.sorted(); len(r.Lost) > 0 {
+	r.Damaged, r.Lost = r.Damaged.sorted(), r.Lost.sorted()
+	if len(r.Lost) > 0 {
 		v.addFinding(Warning, v.f.path("cut"), -1, "%d messages were lost earlier, because no replica had an intact copy: "+
 			"consumers skip them, and nothing is left to repair; their damaged bytes are kept here for a while", r.Lost.Count())
 	}

@@ -45,7 +45,10 @@ func newGoStore(t *testing.T) *goStore {
 	})
 	f, err := Open(g.Settings)
 	must(t, err)
-	_, _, err = f.Records(0, func(r *Record) error { g.records = append(g.records, r.Message); return nil })
+	_, _, err = f.Records(0, func(r *Record) error {
+		g.records = append(g.records, r.Message)
+		return nil
+	})
 	if err != nil || len(g.records) != 60 {
 		t.Fatalf("%d records, %v", len(g.records), err)
 	}

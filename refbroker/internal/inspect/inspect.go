@@ -108,7 +108,8 @@ func Open(cfg Settings) (*Directory, error) {
 // splitDirs returns the distinct directories in comma-separated lists.
 func splitDirs(lists ...string) (dirs []string) {
 	for dir := range strings.SplitSeq(strings.Join(lists, ","), ",") {
-		if dir = protocol.Trim(dir); dir != "" && !slices.Contains(dirs, dir) {
+		dir = protocol.Trim(dir)
+		if dir != "" && !slices.Contains(dirs, dir) {
 			dirs = append(dirs, dir)
 		}
 	}

@@ -267,7 +267,8 @@ func storeOf(t *testing.T, kind string, first int, offsets ...int64) Settings {
 		}
 		binary.BigEndian.PutUint64(unit, uint64(len(log)))
 		unit[11] = byte(len(record))
-		if log = append(log, record...); i >= first {
+		log = append(log, record...)
+		if i >= first {
 			units = append(units, unit...)
 		}
 	}

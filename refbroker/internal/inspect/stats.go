@@ -97,10 +97,12 @@ func (s *Stats) addQueue(f *Directory, q *queueFiles, t *TopicStats, ends map[qu
 		if u.blank() || u.Phys < s.Begin {
 			return nil
 		}
-		if last = u; u.isTombstone() {
+		last = u
+		if u.isTombstone() {
 			return nil
 		}
-		if t.Messages += int64(max(u.Count, 1)); first.Size == 0 {
+		t.Messages += int64(max(u.Count, 1))
+		if first.Size == 0 {
 			first = u
 		}
 		t.Bytes += int64(u.Size)

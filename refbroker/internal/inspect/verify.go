@@ -61,8 +61,10 @@ type Progress func(done, total int64)
 func Verify(ctx context.Context, f *Directory, progress Progress) (*Report, error) {
 	v := &verifier{ctx: ctx, f: f, kinds: map[string]int{}, progress: progress, lastProgress: time.Now()}
 	v.report = &Report{Dir: f.Root, Running: f.Running, Crashed: f.Crashed, Begin: f.log.first(), Findings: []Finding{}}
-	if v.begin = f.log.first(); f.offsets != nil {
-		if v.durable = f.offsets.Log; f.offsets.LogStart < v.begin || len(f.log.files) == 0 {
+	v.begin = f.log.first()
+	if f.offsets != nil {
+		v.durable = f.offsets.Log
+		if f.offsets.LogStart < v.begin || len(f.log.files) == 0 {
 			v.begin = f.offsets.LogStart
 		}
 	}
@@ -154,7 +156,8 @@ func (v *verifier) reportAnomalies(all []anomaly) {
 // checkLog checks all records, continuing after damaged ranges.
 func (v *verifier) checkLog() error {
 	at := v.f.log.first()
-	if v.scanned = v.begin; v.begin < at {
+	v.scanned = v.begin
+	if v.begin < at {
 		v.addFinding(Error, v.f.log.files[0].path, -1, "the files with bytes %d to %d of the log are missing before it: "+
 			"refbroker copies them from a replica; in a broker without replicas they count as expired", v.begin, at)
 		v.addHole(at, damagedHole)
@@ -242,7 +245,8 @@ func firstNonZero(b []byte) int { return slices.IndexFunc(b, func(c byte) bool {
 
 func (v *verifier) checkRecord(rec *Record) error {
 	v.addHole(rec.At, paddingHole)
-	if v.endsInFiller = rec.isFiller(); v.endsInFiller {
+	v.endsInFiller = rec.isFiller()
+	if v.endsInFiller {
 		p, _ := v.f.log.find(rec.At)
 		v.addFinding(Note, p.path, rec.At-p.base, "a filler of %d bytes replaces damaged records that no replica had", rec.StoreSize)
 		v.addHole(rec.At+int64(rec.StoreSize), fillerHole)

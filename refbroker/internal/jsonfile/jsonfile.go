@@ -110,7 +110,8 @@ type version struct {
 func readVersion(fsys vfs.FS, path string) *version {
 	v := &version{path: path}
 	if v.stored, v.err = vfs.ReadFile(fsys, path); v.err == nil {
-		if v.content, v.err = Verify(v.stored); len(v.stored) == 0 {
+		v.content, v.err = Verify(v.stored)
+		if len(v.stored) == 0 {
 			v.err = errEmpty
 		}
 		if v.err != nil {

@@ -107,7 +107,10 @@ func TestSaveBytesSurvivesPowerLoss(t *testing.T) {
 	must(t, disk.SyncDir("/config"))
 	disk.CrashHard()
 	got := ""
-	must(t, LoadBytes(disk, slog.Default(), path, func(b []byte) error { got = string(b); return nil }))
+	must(t, LoadBytes(disk, slog.Default(), path, func(b []byte) error {
+		got = string(b)
+		return nil
+	}))
 	if got != "two" {
 		t.Errorf("loaded %q after the crash", got)
 	}
@@ -170,7 +173,10 @@ func TestFileWithoutChecksumWins(t *testing.T) {
 	must(t, vfs.WriteFile(disk, "/f", []byte(`{ }`), true))
 	for range 2 {
 		got := ""
-		must(t, LoadBytes(disk, slog.Default(), "/f", func(b []byte) error { got = string(b); return nil }))
+		must(t, LoadBytes(disk, slog.Default(), "/f", func(b []byte) error {
+			got = string(b)
+			return nil
+		}))
 		if got != `{ }` {
 			t.Errorf("loaded %q", got)
 		}
@@ -187,7 +193,8 @@ func TestDamageAfterInterruptedFirstSave(t *testing.T) {
 			for _, victim := range []string{path, path + ".bak", path + ".tmp"} {
 				disk, left := vfstest.NewDisk(seed, 0), steps
 				saved = SaveBytes(vfstest.Inject(disk, func(vfstest.Op, string) error {
-					if left--; left < 0 {
+					left--
+					if left < 0 {
 						return errBroken
 					}
 					return nil
@@ -197,7 +204,10 @@ func TestDamageAfterInterruptedFirstSave(t *testing.T) {
 					must(t, vfstest.Replace(disk, victim, b[:len(b)-1]))
 				}
 				got := ""
-				err := LoadBytes(disk, slog.New(slog.DiscardHandler), path, func(b []byte) error { got = string(b); return nil })
+				err := LoadBytes(disk, slog.New(slog.DiscardHandler), path, func(b []byte) error {
+					got = string(b)
+					return nil
+				})
 				if err != nil || got != content && (saved || got != "") {
 					t.Fatalf("after %d steps and damage to %s: loaded %q, %v", steps, victim, got, err)
 				}

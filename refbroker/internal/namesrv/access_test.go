@@ -27,7 +27,10 @@ func TestChangesNeedCredentials(t *testing.T) {
 	t.Parallel()
 	stranger := start(t, withCredentials)
 	node := stranger.asNode()
-	java := start(t, func(c *Config) { withCredentials(c); c.Nodes.AllowUnauthenticatedNodes = true })
+	java := start(t, func(c *Config) {
+		withCredentials(c)
+		c.Nodes.AllowUnauthenticatedNodes = true
+	})
 	for _, code := range []protocol.RequestCode{
 		protocol.CodePutKVConfig, protocol.CodeDeleteKVConfig, protocol.CodeRegisterBroker, protocol.CodeUnregisterBroker,
 		protocol.CodeQueryDataVersion, protocol.CodeBrokerHeartbeat, protocol.CodeWipeWritePermOfBroker,

@@ -315,7 +315,10 @@ func TestTopicRequests(t *testing.T) {
 func TestRegistrationRules(t *testing.T) {
 	t.Parallel()
 	slave := broker{cluster: "C", name: "a", addr: "10.0.0.9:10911", id: 1, counter: 1, topics: []string{"T:6", "W:6"}}
-	with := func(b broker, change func(*broker)) broker { change(&b); return b }
+	with := func(b broker, change func(*broker)) broker {
+		change(&b)
+		return b
+	}
 	for _, tc := range []struct {
 		name  string
 		steps []broker

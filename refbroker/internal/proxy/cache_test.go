@@ -17,7 +17,10 @@ func TestCache(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		started, failure := 0, error(nil)
 		c := cache[int]{
-			fetch:      func(context.Context, string) (int, error) { started++; return started, failure },
+			fetch: func(context.Context, string) (int, error) {
+				started++
+				return started, failure
+			},
 			isNotFound: func(err error) bool { return errors.Is(err, io.EOF) },
 			spawn:      func(f func()) { go f() },
 			refresh:    20 * time.Second, expire: time.Minute, maxEntries: 2,

@@ -128,7 +128,8 @@ func (c *clients) detachStream(id string, commands chan *v2.TelemetryCommand) {
 	}
 	m.account.Release(m.cost)
 	m.commands, m.account = nil, nil
-	if c.detached += m.cost; c.detached > maxDetached {
+	c.detached += m.cost
+	if c.detached > maxDetached {
 		c.releaseSettings(m)
 		m.from, m.settings = caller{}, nil
 	}

@@ -210,7 +210,8 @@ type brokenStream struct {
 func (s *brokenStream) Context() context.Context { return s.ctx }
 
 func (s *brokenStream) Send(*v2.ReceiveMessageResponse) error {
-	if s.left--; s.left > 0 {
+	s.left--
+	if s.left > 0 {
 		return nil
 	}
 	s.leave()

@@ -163,7 +163,8 @@ func (c *testClient) receive(r *v2.ReceiveMessageRequest) (*v2.Status, []*v2.Mes
 		if err != nil {
 			return status, messages, err
 		}
-		switch timed = false; {
+		timed = false
+		switch {
 		case response.GetStatus() != nil:
 			status = response.GetStatus()
 		case response.GetMessage() != nil:

@@ -30,7 +30,10 @@ type twin struct {
 func (w *twin) own(name string) string { return name + "-" + w.name }
 
 // plain removes the suffix that own adds.
-func plain(name string) string { before, _, _ := strings.Cut(name, "-"); return before }
+func plain(name string) string {
+	before, _, _ := strings.Cut(name, "-")
+	return before
+}
 
 // alike compares responses, but ignores ids, times, positions and error texts, which always differ.
 var alike = cmp.Options{
@@ -206,7 +209,10 @@ func sendRows() []twinRow {
 		}, want, why})
 	}
 	add("nothing special", "N", "x", nil, nil, 0, "")
-	add("with tag and keys", "N", "x", func(s *v2.SystemProperties) { text(tag, "a")(s); s.Keys = []string{"k1", "k2"} }, nil, 0, "")
+	add("with tag and keys", "N", "x", func(s *v2.SystemProperties) {
+		text(tag, "a")(s)
+		s.Keys = []string{"k1", "k2"}
+	}, nil, 0, "")
 	add("an empty body", "N", "", nil, nil, 0, "")
 	add("a body that is too large", "N", strings.Repeat("x", 4<<20+1), nil, nil, 0, "")
 	add("a blank tag", "N", "x", text(tag, " "), nil, 0, "")
@@ -218,7 +224,10 @@ func sendRows() []twinRow {
 	add("large properties", "N", "x", nil, map[string]string{"a": strings.Repeat("x", 16<<10)}, 0, "")
 	add("a group to a plain topic", "N", "x", text(group, "g"), nil, 0, "")
 	add("no group to a FIFO topic", "F", "x", nil, nil, 0, "")
-	add("a group", "F", "x", func(s *v2.SystemProperties) { text(group, "g")(s); kind(v2.MessageType_FIFO)(s) }, nil, 0, "")
+	add("a group", "F", "x", func(s *v2.SystemProperties) {
+		text(group, "g")(s)
+		kind(v2.MessageType_FIFO)(s)
+	}, nil, 0, "")
 	add("a long group", "F", "x", text(group, strings.Repeat("g", 64)), nil, 0, "")
 	add("later", "D", "x", in(time.Hour), nil, 0, "")
 	add("much too late", "D", "x", in(25*time.Hour), nil, 0, "")

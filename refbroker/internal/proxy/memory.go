@@ -96,7 +96,8 @@ func (s *frameScanner) scan(b []byte, f func(frameHeader)) {
 		s.skip -= n
 		copied := copy(s.header[s.filled:], b[n:])
 		b = b[n+copied:]
-		if s.filled += copied; s.filled < frameHeaderLen {
+		s.filled += copied
+		if s.filled < frameHeaderLen {
 			return
 		}
 		h := s.header[:]
@@ -169,7 +170,8 @@ func (c *meteredConn) addResponse(n int64) {
 	if c.streams == nil {
 		return
 	}
-	if c.responses += n; n > 0 {
+	c.responses += n
+	if n > 0 {
 		c.account.Charge(n)
 	} else {
 		c.account.Release(-n)
@@ -363,7 +365,10 @@ func (c *meteredCall) receive(next func(any) error, m any) error {
 	switch {
 	case compressed:
 		plain = make([]byte, size)
-		if err := inflate(data, func(r io.Reader) error { _, err := io.ReadFull(r, plain); return err }); err != nil {
+		if err := inflate(data, func(r io.Reader) error {
+			_, err := io.ReadFull(r, plain)
+			return err
+		}); err != nil {
 			return err
 		}
 	case len(data) == 1:
@@ -402,7 +407,8 @@ const inflaterCost = 48 << 10
 // plainSize returns the length of a request after decompression, without keeping the result.
 func (c *meteredCall) plainSize(data mem.BufferSlice) (size int, compressed bool, err error) {
 	var magic [2]byte
-	if data.CopyTo(magic[:]); !bytes.Equal(magic[:], gzipMagic) {
+	data.CopyTo(magic[:])
+	if !bytes.Equal(magic[:], gzipMagic) {
 		return data.Len(), false, nil
 	}
 	// Reserving for the worst case also bounds how many requests are decompressed at once.
@@ -459,7 +465,8 @@ func decodedCost(b []byte, desc protoreflect.MessageDescriptor, limit int64) int
 		if field := desc.Fields().ByNumber(number); field != nil && kind == protowire.BytesType && field.Message() != nil {
 			_, _, tag := protowire.ConsumeTag(b)
 			value, _ := protowire.ConsumeBytes(b[tag:])
-			if cost += decodedCost(value, field.Message(), limit-cost); field.IsMap() {
+			cost += decodedCost(value, field.Message(), limit-cost)
+			if field.IsMap() {
 				cost -= messageCost - fieldCost // an entry is not kept as a message
 			}
 		}

@@ -132,7 +132,8 @@ func (r *relay) timeout(cmd *protocol.Command) time.Duration {
 		return min(lockTimeout, r.p.relayTimeout)
 	case protocol.CodePullMessage, protocol.CodeLitePullMessage:
 		var h protocol.PullMessageRequestHeader
-		if _ = h.Decode(cmd.Fields); h.SysFlag&protocol.PullSuspend != 0 { // the broker rejects a malformed header
+		_ = h.Decode(cmd.Fields)
+		if h.SysFlag&protocol.PullSuspend != 0 { // the broker rejects a malformed header
 			poll = h.SuspendTimeoutMillis
 		}
 	case protocol.CodePopMessage:
@@ -205,7 +206,8 @@ func (s *session) close() {
 	clear(s.up)
 	s.mu.Unlock()
 	for _, u := range all {
-		if <-u.ready; u.err == nil {
+		<-u.ready
+		if u.err == nil {
 			wait(func() bool { return u.conn.Pending() > 0 && !u.conn.Closed() })
 			u.conn.Close()
 		}
@@ -584,7 +586,8 @@ func (s *session) invokeAny(ctx context.Context, r *remoting.Request) (response 
 			err = failed
 			continue
 		}
-		if response = received; response.Status == protocol.RespSuccess {
+		response = received
+		if response.Status == protocol.RespSuccess {
 			break
 		}
 	}

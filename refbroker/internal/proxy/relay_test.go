@@ -227,7 +227,8 @@ func TestRelayReplaysHeartbeat(t *testing.T) {
 				}
 				done(r)
 			case a := <-pulled:
-				if over = a.Status == protocol.RespSuccess; !over { // it was sent before the proxy noticed the end of the connection
+				over = a.Status == protocol.RespSuccess
+				if !over { // it was sent before the proxy noticed the end of the connection
 					go pull()
 				}
 			}
@@ -295,7 +296,8 @@ func TestLongHeartbeat(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	r := &remoting.Request{Command: protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)}}
-	if (&session{p: p}).addSubscribedBrokers(ctx, r); started > 0 {
+	(&session{p: p}).addSubscribedBrokers(ctx, r)
+	if started > 0 {
 		t.Errorf("it asks for %d routes", started)
 	}
 }
@@ -330,7 +332,8 @@ func TestRelayToSilentBroker(t *testing.T) {
 			}
 			waiting = append(waiting, r)
 		case err := <-answered:
-			if over = true; err != nil {
+			over = true
+			if err != nil {
 				t.Error(err)
 			}
 		case <-beats:

@@ -152,7 +152,8 @@ func (r *route) selectForSend(group string, isIsolated func(broker string) bool)
 		return r.writable[jumpHash(int64(protocol.JavaHash(group)), len(r.writable))], nil
 	}
 	for range r.writable {
-		if to = r.writable[int(r.next.Add(1))%len(r.writable)]; !isIsolated(to.broker) {
+		to = r.writable[int(r.next.Add(1))%len(r.writable)]
+		if !isIsolated(to.broker) {
 			break
 		}
 	}

@@ -115,7 +115,8 @@ func (p *Proxy) newSendRequest(c *caller, messages []*v2.Message) (*sendRequest,
 		}
 		o.properties = append(o.properties, text)
 		// A batch has one queue and one type. The message group is the same, so only these types could differ.
-		if o.kind = typeOf(text); len(messages) > 1 && o.kind != typeNormal && o.kind != typeFIFO {
+		o.kind = typeOf(text)
+		if len(messages) > 1 && o.kind != typeNormal && o.kind != typeFIFO {
 			return nil, statusErrorf(v2.Code_BAD_REQUEST, "messages of type %s are sent one by one", o.kind)
 		}
 	}

@@ -177,7 +177,8 @@ type prefaceConn struct {
 func (g *prefaceConn) Read(b []byte) (int, error) {
 	n, err := g.Conn.Read(b)
 	if g.missing > 0 {
-		if g.missing -= n; g.missing <= 0 {
+		g.missing -= n
+		if g.missing <= 0 {
 			g.prefaceDone()
 		}
 	}

@@ -58,7 +58,8 @@ func (t *halfMessages) take(key halfKey) (halfMessage, bool) {
 		return halfMessage{}, false
 	}
 	h := list[len(list)-1]
-	if t.all[key] = list[:len(list)-1]; len(list) == 1 {
+	t.all[key] = list[:len(list)-1]
+	if len(list) == 1 {
 		delete(t.all, key)
 	}
 	return h, time.Now().Before(h.until)

@@ -172,7 +172,8 @@ func (c *cluster) stop(n *node, how history.FaultKind, diskOps int) {
 	switch {
 	case p == nil:
 	case how == history.Restart:
-		if p.Stop(); !endsWithin(p, startStopTimeout) {
+		p.Stop()
+		if !endsWithin(p, startStopTimeout) {
 			c.violate(noStop, "%s still runs %v after the signal", n.Name, startStopTimeout)
 		}
 	case diskOps > 0 && how == history.Kill:
@@ -242,7 +243,8 @@ func (in *injection) pause() {
 	defer in.update(func() { in.markClaimed(false) })
 	for _, n := range in.targets {
 		var p *machine.Process
-		if in.update(func() { p = n.process }); p != nil {
+		in.update(func() { p = n.process })
+		if p != nil {
 			p.Pause()
 			defer p.Resume()
 		}
@@ -288,7 +290,10 @@ func (in *injection) disturbNetwork() {
 		disturb = func(from, to *node) func() { return in.network.Delay(from.ip, to.ip, delay) }
 	case history.Reset:
 		detail, in.For = "", 0
-		disturb = func(from, to *node) func() { in.network.Reset(from.ip, to.ip); return func() {} }
+		disturb = func(from, to *node) func() {
+			in.network.Reset(from.ip, to.ip)
+			return func() {}
+		}
 	}
 	for _, n := range in.targets {
 		for _, peer := range peers {

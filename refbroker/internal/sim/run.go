@@ -48,7 +48,8 @@ func Run(t *testing.T, s Scenario, log io.Writer) (result Result) {
 		}
 		err = c.run(&s)
 		c.close()
-		if result.History = c.history; err != nil {
+		result.History = c.history
+		if err != nil {
 			c.violate(noStart, "before any fault: %v", err)
 		} else {
 			result.Report = check.Run(c.history)

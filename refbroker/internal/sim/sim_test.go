@@ -63,7 +63,8 @@ func TestValidate(t *testing.T) {
 		`"proxy"`:     func(s *Scenario) { s.Faults[0].Target = "proxy" },
 	} {
 		s := Draw(1)
-		if edit(&s); s.Validate() == nil || !strings.Contains(s.Validate().Error(), want) {
+		edit(&s)
+		if s.Validate() == nil || !strings.Contains(s.Validate().Error(), want) {
 			t.Errorf("got %v, want an error with %s", s.Validate(), want)
 		}
 	}

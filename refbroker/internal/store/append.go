@@ -321,7 +321,8 @@ func (s *Store) offsetProps(m *protocol.Message) (*offsetProps, Status) {
 		}
 		l.count = max(int(n), 1)
 	}
-	if l.names = s.multiDispatchNames(m); l.names == nil {
+	l.names = s.multiDispatchNames(m)
+	if l.names == nil {
 		removeMultiOffsets(m)
 	}
 	if !inner && l.names == nil {

@@ -35,7 +35,10 @@ func TestLimits(t *testing.T) {
 		{"empty body", func(m *protocol.Message) { m.Body = []byte{} }, PutOK},
 		{"largest body", func(m *protocol.Message) { m.Body = []byte(long[:8<<10]) }, PutOK},
 		{"larger body", func(m *protocol.Message) { m.Body = []byte(long[:8<<10+1]) }, MessageIllegal},
-		{"larger than a file", func(m *protocol.Message) { m.Body = []byte(long[:8<<10]); m.Properties = long[:8<<10] }, MessageIllegal},
+		{"larger than a file", func(m *protocol.Message) {
+			m.Body = []byte(long[:8<<10])
+			m.Properties = long[:8<<10]
+		}, MessageIllegal},
 		{"properties of 32768", func(m *protocol.Message) { m.Properties = long[:32768] }, PropertiesSizeExceeded},
 		{"properties that end in zeros", func(m *protocol.Message) { m.Properties = "k\x01v\x00" }, PutOK},
 	} {

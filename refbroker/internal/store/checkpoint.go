@@ -142,7 +142,8 @@ func openCheckpoint(fsys vfs.FS, path string) (*checkpoint, error) {
 	}
 	var restored checkpointData
 	copy(backup, backup[offsetsAt:][:16]) // only these times have a checksum
-	if restored.decode(backup); restored.durableOffset() != unknownOffset {
+	restored.decode(backup)
+	if restored.durableOffset() != unknownOffset {
 		restored.damaged = true
 		c.data = restored
 	}

@@ -75,7 +75,8 @@ func TestDamagedRecordBeforeWhatIsReplayed(t *testing.T) {
 	var last *protocol.Message
 	for ; s.MaxPhysical() < 2*size+3000; n++ {
 		m := message("T", 0, fmt.Sprint("m", n), protocol.PropKeys, "k")
-		if s.put(m); m.PhysicalOffset < 2*size {
+		s.put(m)
+		if m.PhysicalOffset < 2*size {
 			last = m
 		}
 	}
@@ -170,7 +171,8 @@ func TestConcurrentSyncFailure(t *testing.T) {
 		s.flushQueues(true)
 		must(t, s.checkpoint.write())
 		disk.Crash()
-		if s = openWithoutLoops(t, disk, cfg); !failed || s.MaxOffset("B", 0) < 50 {
+		s = openWithoutLoops(t, disk, cfg)
+		if !failed || s.MaxOffset("B", 0) < 50 {
 			t.Errorf("seed %d: failed %v, %d of 50 messages are in their queue", seed, failed, s.MaxOffset("B", 0))
 		}
 	}
@@ -207,7 +209,8 @@ func TestSecondCrash(t *testing.T) {
 		disk := vfstest.NewDisk(seed, 0)
 		s := openWithoutLoops(t, disk, cfg)
 		for i := range 1200 {
-			if s.put(message("T", 0, "a", protocol.PropKeys, "k")); i == 600 {
+			s.put(message("T", 0, "a", protocol.PropKeys, "k"))
+			if i == 600 {
 				s.allDurable()
 			}
 		}

@@ -121,7 +121,10 @@ func (l *commitLog) removeIfBlank() error {
 	files := *l.files.Load()
 	hasData := func(f *segment) bool {
 		var head uint64
-		return vfs.Guard(func() error { head = binary.BigEndian.Uint64(f.data); return nil }) != nil || head != 0
+		return vfs.Guard(func() error {
+			head = binary.BigEndian.Uint64(f.data)
+			return nil
+		}) != nil || head != 0
 	}
 	if l.minOffset() == 0 || slices.ContainsFunc(files, hasData) {
 		return nil

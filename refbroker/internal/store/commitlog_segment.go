@@ -112,7 +112,10 @@ func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
 	}
 	l.view(phys, 1<<62, func(b []byte) {
 		var m protocol.Message
-		if err := vfs.Guard(func() error { _, err := protocol.DecodeMessage(b, &m); return err }); err != nil {
+		if err := vfs.Guard(func() error {
+			_, err := protocol.DecodeMessage(b, &m)
+			return err
+		}); err != nil {
 			return
 		}
 		var p dispatchProps
@@ -140,7 +143,10 @@ func (l *commitLog) StoreTimeAt(phys int64) (t int64, ok bool) {
 // storeTimeAt returns the store time of the record at a physical offset in this segment.
 func (f *segment) storeTimeAt(phys int64) (t int64, ok bool) {
 	var m protocol.Message
-	err := vfs.Guard(func() error { _, err := protocol.DecodeMessage(f.data[phys-f.base:], &m); return err })
+	err := vfs.Guard(func() error {
+		_, err := protocol.DecodeMessage(f.data[phys-f.base:], &m)
+		return err
+	})
 	return m.StoreTimestamp, err == nil
 }
 
@@ -310,7 +316,8 @@ func (f *foundFile) check(fsys vfs.FS, size int64, key string, last bool) (gone 
 		return false, vfs.Repairablef("%s does not belong here: files in this directory are named by their 20-digit offset; "+
 			"move it away", f.path)
 	}
-	if f.empty = info.Size() == 0; !f.empty && info.Size() != size {
+	f.empty = info.Size() == 0
+	if !f.empty && info.Size() != size {
 		return false, f.sizeError(info.Size(), size, key)
 	}
 	return false, nil

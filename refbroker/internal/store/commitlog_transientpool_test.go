@@ -156,7 +156,8 @@ func TestFreeBuffers(t *testing.T) {
 			status := PutOK
 			for len(want) < 100 && status == PutOK {
 				body := fmt.Sprint("more ", len(want), strings.Repeat(".", 1000))
-				if status = s.Append(message("T", 0, body)).Status; status == PutOK {
+				status = s.Append(message("T", 0, body)).Status
+				if status == PutOK {
 					want = append(want, body)
 				}
 			}

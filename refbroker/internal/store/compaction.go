@@ -297,7 +297,8 @@ func (c *compaction) firstNotIngested(q *queue) (int64, error) {
 	if compacted := q.compacted.Load(); compacted != nil {
 		next = compacted.Next()
 	}
-	if next = max(next, q.min.Load()); next >= q.max.Load() {
+	next = max(next, q.min.Load())
+	if next >= q.max.Load() {
 		return q.end.Load(), nil
 	}
 	return q.locate(next)

@@ -181,7 +181,8 @@ func (q *queue) truncateFromPhys(phys int64) error {
 			return err
 		}
 	}
-	if q.maxPhys = 0; n > first {
+	q.maxPhys = 0
+	if n > first {
 		last, err := q.unit(n - 1)
 		if err != nil {
 			return err
@@ -200,7 +201,8 @@ func (q *queue) truncateFromPhys(phys int64) error {
 func (q *queue) searchTail(inTail func(unit) bool) (int64, error) {
 	for from, end := q.firstUnit(), q.end.Load(); ; {
 		n, err := q.bisect(from, end, inTail)
-		if from = n + 1; err != nil || from >= end {
+		from = n + 1
+		if err != nil || from >= end {
 			return n, err
 		}
 		if next, err := q.unit(from); err != nil || inTail(next) {
@@ -406,7 +408,8 @@ func (q *queue) flushUnits(share int) error {
 		q.min.Store(0) // otherwise startAt would have set it
 	}
 	q.max.Store(q.pendingMax)
-	if q.pending = q.pending[:0]; cap(q.pending) > share {
+	q.pending = q.pending[:0]
+	if cap(q.pending) > share {
 		q.pending = nil
 	}
 	return nil

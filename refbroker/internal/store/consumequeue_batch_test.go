@@ -235,7 +235,8 @@ func TestBatchQueueLosesItsStart(t *testing.T) {
 	var first unit
 	q := s.queues.find("Batch", 0)
 	for i := range bases {
-		if first, _ = q.unit(int64(i)); first.phys >= 3*cfg.MappedFileSizeCommitLog {
+		first, _ = q.unit(int64(i))
+		if first.phys >= 3*cfg.MappedFileSizeCommitLog {
 			break
 		}
 	}

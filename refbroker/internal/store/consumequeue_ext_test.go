@@ -136,7 +136,8 @@ func (s *testStore) checkExtension(count int) {
 			u, err := s.queues.find("T", 0).unit(int64(units))
 			equal(s.t, []any{u.tags, err}, []any{int64(i)*s.cfg.MappedFileSizeConsumeQueueExt + int64(at) + math.MinInt64, nil})
 			units++
-			if at += size; at > len(b)-4 {
+			at += size
+			if at > len(b)-4 {
 				s.t.Fatalf("%s: unit at %d runs into the free end", name, at-size)
 			}
 		}

@@ -160,7 +160,8 @@ var fileSizeKeys = map[string]string{
 // file to its full size. With restore, list also extends files that are too short, and creates files that are missing between
 // others. lost is the first unit of the first file that was repaired in any of these ways, or math.MaxInt64.
 func (u *unitFiles) list(restore bool) (lost int64, err error) {
-	if lost = math.MaxInt64; restore {
+	lost = math.MaxInt64
+	if restore {
 		if lost, err = u.restoreFiles(); err != nil {
 			return lost, fmt.Errorf("recreate missing parts of a consume queue: %w", err)
 		}

@@ -333,7 +333,10 @@ func compareBits(s *Store, key queueKey, m *sent) error {
 		return nil
 	}
 	var record []byte
-	if err := s.Lookup(m.PhysicalOffset, func(b []byte) error { record = slices.Clone(b); return nil }); err != nil {
+	if err := s.Lookup(m.PhysicalOffset, func(b []byte) error {
+		record = slices.Clone(b)
+		return nil
+	}); err != nil {
 		return err
 	}
 	var r protocol.Message

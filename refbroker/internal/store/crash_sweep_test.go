@@ -14,7 +14,8 @@ func crashAt(mode string, power bool, k int64) (ended bool, err error) {
 	if err = c.open(); err == nil {
 		err = c.runToShutdown()
 	}
-	if ended = !c.disk.Down(); ended && err != nil {
+	ended = !c.disk.Down()
+	if ended && err != nil {
 		return ended, err
 	}
 	if c.s != nil {

@@ -221,7 +221,8 @@ func (c *trial) injectFault(op vfstest.Op, path string) error {
 	if f == nil || f.op != op || f.healed.Load() {
 		return nil
 	}
-	if f.n--; f.n == 0 || f.n < 0 && f.forever {
+	f.n--
+	if f.n == 0 || f.n < 0 && f.forever {
 		f.hit = true
 		f.synced = f.synced || op == vfstest.OpSync || op == vfstest.OpSyncDir
 		c.logf("%v of %s fails", op, strings.TrimPrefix(path, "/store"))

@@ -154,7 +154,8 @@ func sumLengths(b []byte) (bodyEnd, size int64) {
 		for _, c := range b[size : size+width] {
 			length = length<<8 | int64(c)
 		}
-		if size += width + length; i == 0 {
+		size += width + length
+		if i == 0 {
 			bodyEnd = size
 		}
 	}
@@ -182,7 +183,8 @@ func (l *commitLog) walk(f *segment, at, end int64, visit func(part span, intact
 func (l *commitLog) examine(f *segment, offset, end int64) (around span, damaged []span, _ error) {
 	err := vfs.Guard(func() error {
 		return l.walk(f, f.seek(offset, end), end, func(part span, intact bool) bool {
-			if around = part; !intact {
+			around = part
+			if !intact {
 				damaged = append(damaged, part)
 			}
 			return part.to <= offset
@@ -313,7 +315,8 @@ func (s *Store) ViewIntact(offset int64, limit int, c *Cursor) (View, error) {
 			if isEndOfFile(b) && (size != int64(len(b)) || len(bytes.TrimLeft(b[blankSize:], "\x00")) > 0) {
 				size = 0 // the marker may be part of a body, and would hide the rest of the segment
 			}
-			if c.to += size; size > 0 {
+			c.to += size
+			if size > 0 {
 				continue
 			}
 			around, err := s.recordAround(f, max(c.to, offset))

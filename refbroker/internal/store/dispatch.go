@@ -165,7 +165,8 @@ func (d *dispatcher) continueRound(ctx context.Context) (err error) {
 	if err := d.retry(ctx, d.touchRound(limit), func() error { return d.touchRound(limit) }); err != nil {
 		return err
 	}
-	if d.log.view(d.next, limit, func(b []byte) { err = d.dispatchRecords(ctx, b) }); err != nil {
+	d.log.view(d.next, limit, func(b []byte) { err = d.dispatchRecords(ctx, b) })
+	if err != nil {
 		return err
 	}
 	if d.next == d.offset.Load() {
@@ -208,7 +209,10 @@ func (d *dispatcher) finishRound(ctx context.Context) error {
 // rather than whole records.
 func (d *dispatcher) endsInRecord(limit int64) (short bool) {
 	d.log.view(d.next, d.log.writeOffset.Load(), func(b []byte) {
-		_ = vfs.Guard(func() error { short = d.next+d.log.verify(b, d.next) > limit; return nil }) // false if it cannot be read
+		_ = vfs.Guard(func() error {
+			short = d.next+d.log.verify(b, d.next) > limit
+			return nil
+		}) // false if it cannot be read
 	})
 	return short
 }
@@ -356,7 +360,8 @@ func (d *dispatcher) makeUnit(m *protocol.Message, q *queue, p *dispatchProps) (
 		base: m.QueueOffset, count: 1,
 	}
 	if q.kind.batch {
-		if p.applyInnerBatch(&u); u.base < 0 || u.count < 0 {
+		p.applyInnerBatch(&u)
+		if u.base < 0 || u.count < 0 {
 			d.logger.Warn("a record of a batch queue has an invalid offset or count", "topic", m.Topic, "at", u.phys)
 			return u, ext, false
 		}

@@ -131,7 +131,8 @@ func (d *dispatcher) runInlineRound() {
 	f := d.beginRound()
 	d.inline = true
 	err := d.continueRound(d.running)
-	if d.inline = false; err == nil {
+	d.inline = false
+	if err == nil {
 		d.endRound(f)
 		return
 	}

@@ -326,7 +326,8 @@ func sealPropCRCs(b []byte) {
 // finishWrite records the result of writing the first batch.
 func (l *commitLog) finishWrite(g *writeBatch, err error) {
 	if l.pool != nil {
-		if l.pool.err = err; err != nil {
+		l.pool.err = err
+		if err != nil {
 			return // the write is retried
 		}
 	}

@@ -178,7 +178,8 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 					ms = append(ms, message("T", int32(g%3), fmt.Sprint(g, "/", i, "/", j, strings.Repeat(".", sizes.IntN(3000)))))
 				}
 				for k, res := range s.stageSome(ms) {
-					if s.FinishAppend(&res); res.Status != PutOK {
+					s.FinishAppend(&res)
+					if res.Status != PutOK {
 						continue
 					}
 					mu.Lock()

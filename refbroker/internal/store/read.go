@@ -114,7 +114,8 @@ func (g *getter) readUnits(n, stop int64) {
 			if g.rejected && i%warmUnits == 0 {
 				g.warmRecords(buf[i*size : min(i+warmUnits, int64(k))*size])
 			}
-			if kind.decode(buf[i*size:], n+i, &u); !g.visitUnit(&u, n+i) {
+			kind.decode(buf[i*size:], n+i, &u)
+			if !g.visitUnit(&u, n+i) {
 				g.stopAt(n + i)
 				return
 			}
@@ -136,7 +137,8 @@ func (g *getter) warmRecords(units []byte) {
 	_ = vfs.Guard(func() error { // touchRecord reports unreadable pages
 		for ; len(units) > 0; units = units[g.cq.unitSize:] {
 			var u unit
-			if g.cq.kind.decode(units, 0, &u); u.size > 3*line && u.phys >= f.base && u.phys <= min(g.loadedTo, f.end())-int64(u.size) {
+			g.cq.kind.decode(units, 0, &u)
+			if u.size > 3*line && u.phys >= f.base && u.phys <= min(g.loadedTo, f.end())-int64(u.size) {
 				b := f.data[u.phys-f.base:][:u.size]
 				last := len(b) - 1
 				g.warmSum += b[0] + b[line] + b[2*line] + b[last-3*line] + b[last-2*line] + b[last-line] + b[last]
@@ -385,7 +387,8 @@ func (s *Store) prefetch(f *segment, from, to int64) {
 	if from >= s.endAtOpen && s.log.writeOffset.Load()-from <= residentTail {
 		return
 	}
-	if to = min(to, f.end()); from < to {
+	to = min(to, f.end())
+	if from < to {
 		f.mapping.Load(from-f.base, to-from)
 	}
 }

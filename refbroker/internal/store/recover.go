@@ -93,7 +93,8 @@ func (s *Store) recover(clean bool) error {
 // that a power loss has brought back, but it may also be a correct unit whose record is damaged. dropUnits therefore returns the
 // physical offset from which the log must be dispatched again.
 func (r *recovery) dropUnits(phys int64) (from int64, err error) {
-	if from = phys; r.clean {
+	from = phys
+	if r.clean {
 		return from, nil
 	}
 	r.s.checkpoint.update(func(t *checkpointData) {
@@ -137,7 +138,8 @@ func (r *recovery) prepare() (trusted, first *segment, _ error) {
 		}
 		needed = min(needed, indexNeeds)
 	}
-	if r.rebuildFrom = needed; r.clean {
+	r.rebuildFrom = needed
+	if r.clean {
 		r.dispatchFrom = min(needed, queueEnd)
 	}
 	trusted, first = r.chooseStart(queueEnd, min(needed, r.confirmed)) // the unconfirmed records must be found
@@ -244,7 +246,10 @@ func (r *recovery) scanFile(f *segment) error {
 		}
 		ok, err := r.recoverRecord(b)
 		if err == nil && !ok {
-			err = vfs.Guard(func() error { ok = r.skipDamage(f); return nil })
+			err = vfs.Guard(func() error {
+				ok = r.skipDamage(f)
+				return nil
+			})
 		}
 		if err != nil || !ok {
 			return err
@@ -289,7 +294,8 @@ func (r *recovery) endOfDamage(f *segment) int64 {
 		return r.at
 	}
 	if to == f.end() {
-		if to = r.at + damagedRecordSize(f.slice(r.at, to), r.at); to == r.at || f.data[to-1-f.base] == 0 {
+		to = r.at + damagedRecordSize(f.slice(r.at, to), r.at)
+		if to == r.at || f.data[to-1-f.base] == 0 {
 			return r.at
 		}
 	}
@@ -338,7 +344,8 @@ func (r *recovery) recoverRecord(b []byte) (bool, error) {
 			return false, err
 		}
 	}
-	if r.last = r.at; !IsFiller(m) {
+	r.last = r.at
+	if !IsFiller(m) {
 		r.time = m.StoreTimestamp
 	}
 	r.at += int64(size)
@@ -488,7 +495,8 @@ func (r *recovery) upgradeCheckpoint() error {
 		return err
 	}
 	s.checkpoint.update(func(t *checkpointData) {
-		if t.logOffset = r.at; t.queueOffset == unknownOffset {
+		t.logOffset = r.at
+		if t.queueOffset == unknownOffset {
 			t.queueOffset = min(r.trusted, r.firstUnconfirmed)
 		}
 	})
@@ -554,7 +562,8 @@ func (r *recovery) replayFrom(from int64) error {
 	r.replayMarked = true
 	from -= from % r.s.log.fileSize
 	r.s.checkpoint.update(func(t *checkpointData) {
-		if t.queueTime = 0; t.queueOffset == unknownOffset || t.queueOffset > from {
+		t.queueTime = 0
+		if t.queueOffset == unknownOffset || t.queueOffset > from {
 			t.queueOffset = from
 		}
 	})
@@ -590,7 +599,8 @@ func (r *recovery) touchRecord(f *segment) error {
 		}
 	}
 	size := int64(binary.BigEndian.Uint32(f.data[r.at-f.base:]))
-	if need = min(r.at+size+blankSize, f.end()); need <= r.touched {
+	need = min(r.at+size+blankSize, f.end())
+	if need <= r.touched {
 		return nil
 	}
 	from := r.touched

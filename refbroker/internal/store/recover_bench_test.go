@@ -22,7 +22,10 @@ func BenchmarkRecovery(b *testing.B) {
 			before func()
 		}{
 			{"stopped", func() {}},
-			{"crashed", func() { touch(b, cfg, "abort"); drop(b, cfg, "checkpoint") }},
+			{"crashed", func() {
+				touch(b, cfg, "abort")
+				drop(b, cfg, "checkpoint")
+			}},
 			{"rebuilt", func() {
 				touch(b, cfg, "abort")
 				drop(b, cfg, "checkpoint")

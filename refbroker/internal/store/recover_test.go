@@ -112,7 +112,10 @@ var logTails = []tailRow{
 		})
 	}},
 	{"an old record after the end", 0, func(d *tail) {
-		d.log(d.last(1), func(b []byte) { n := d.end() - d.last(1); copy(b[n:2*n], b[:n]) })
+		d.log(d.last(1), func(b []byte) {
+			n := d.end() - d.last(1)
+			copy(b[n:2*n], b[:n])
+		})
 	}},
 	{"zeros from the last properties on", 1, func(d *tail) { d.log(d.end()-3, func(b []byte) { clear(b[:3]) }) }},
 	{"next file made ahead", 0, func(d *tail) {
@@ -135,7 +138,10 @@ var otherTails = []tailRow{
 			binary.BigEndian.PutUint64(b[8:], 1<<50)
 		})
 	}},
-	{"no consume queues", 0, func(d *tail) { d.remove("consumequeue"); d.remove("checkpoint") }},
+	{"no consume queues", 0, func(d *tail) {
+		d.remove("consumequeue")
+		d.remove("checkpoint")
+	}},
 	{"consume queue without its last units", 0, func(d *tail) {
 		d.remove("checkpoint")
 		d.edit("consumequeue/T/0/"+fileName(0), 20*cqUnitSize, func(b []byte) { clear(b) })
@@ -533,7 +539,10 @@ func TestStopWhileOpening(t *testing.T) {
 		stop := make(chan struct{})
 		met := sync.OnceFunc(func() { close(stop) })
 		_, err := tryOpen(t, d.cfg, Options{
-			Stop: stop, IsBatchTopic: func(string) bool { met(); return false },
+			Stop: stop, IsBatchTopic: func(string) bool {
+				met()
+				return false
+			},
 			FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 				if op == vfstest.OpOpen && strings.Contains(path, "consumequeue/T/") {
 					t.Errorf("without %s: goes on with %s", gone, path)

@@ -210,7 +210,8 @@ func (r *repair) repairRange(f *segment, damaged span) error {
 				return err
 			}
 		}
-		if from = part.to; len(found) == 0 {
+		from = part.to
+		if len(found) == 0 {
 			continue
 		}
 		if err := r.overwrite(f, part.from, found); err != nil {
@@ -361,7 +362,8 @@ func isFiller(record []byte) bool {
 // makeFiller returns a filler record or end marker for the start of a lost range, and the number of bytes that it covers. size is
 // 0 if the range is too short for a record.
 func makeFiller(f *segment, lost span, of lostMessage) (b []byte, size int64) {
-	if size = lost.to - lost.from; lost.to == f.end() {
+	size = lost.to - lost.from
+	if lost.to == f.end() {
 		return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(size)), protocol.MagicBlank), size
 	}
 	m := protocol.Message{

@@ -287,7 +287,8 @@ func (r *repair) addTombstones(q *queue, found []unit, first, end, from int64) (
 			u, found = found[0], found[1:]
 		} else {
 			wasLost := u.lost()
-			if u.phys, u.size = from, tombstoneSize; !wasLost {
+			u.phys, u.size = from, tombstoneSize
+			if !wasLost {
 				r.reportLost(q, []unit{u})
 			}
 		}

@@ -93,7 +93,8 @@ func (o *original) damaged(t *testing.T, state string, damage func(v *victim)) *
 	if state != whileOpen {
 		damage(v)
 	}
-	if v.open(); state == whileOpen {
+	v.open()
+	if state == whileOpen {
 		damage(v)
 	}
 	return v
@@ -147,7 +148,8 @@ func (v *victim) consume() (got []int, stalled bool) {
 	log := v.o.logBytes()
 	for q := range int32(2) {
 		for at := int64(0); at < v.MaxOffset("T", q); at = res.Next {
-			if v.Get(GetQuery{Topic: "T", Queue: q, Offset: at, MaxMessages: 1, Filter: tagIs("tag")}, &res); res.Next == at {
+			v.Get(GetQuery{Topic: "T", Queue: q, Offset: at, MaxMessages: 1, Filter: tagIs("tag")}, &res)
+			if res.Next == at {
 				equal(v.t, res.Status, OffsetFoundNull)
 				stalled = true
 				break
@@ -195,7 +197,10 @@ func (s *testStore) repairAll(find FindReplicas, read func() (stalled bool)) {
 
 func (v *victim) repair(from ...Replica) {
 	v.t.Helper()
-	v.repairAll(replicas(from...), func() bool { _, stalled := v.consume(); return stalled })
+	v.repairAll(replicas(from...), func() bool {
+		_, stalled := v.consume()
+		return stalled
+	})
 }
 
 // checkServes checks that all messages but the lost ones are served, and that no queue offset will be used again.
@@ -401,7 +406,8 @@ func TestInterruptedRebuildOfQueue(t *testing.T) {
 				}
 				return nil
 			})})
-			if failed = writes.Load() >= n; err == nil {
+			failed = writes.Load() >= n
+			if err == nil {
 				_ = s.Close() // it may be the operation that fails
 			}
 			must(t, os.RemoveAll(v.files.path("abort")))

@@ -367,7 +367,8 @@ func clamp(percent, low, high int) float64 { return float64(min(max(percent, low
 func parseHours(when string) ([]int, error) {
 	var hours []int
 	for word := range strings.SplitSeq(when, ";") {
-		if word = strings.TrimSpace(word); word == "" {
+		word = strings.TrimSpace(word)
+		if word == "" {
 			continue
 		}
 		hour, err := strconv.Atoi(word)

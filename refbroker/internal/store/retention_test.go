@@ -449,7 +449,8 @@ func TestRoundLock(t *testing.T) {
 	if l.lockUnlessBlocked() {
 		t.Error("two have the lock")
 	}
-	if close(l.stopping); l.lock() {
+	close(l.stopping)
+	if l.lock() {
 		t.Error("two have the lock while the broker stops")
 	}
 	cancel()

@@ -114,7 +114,8 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	opt.FS, opt.Log = cmp.Or(opt.FS, vfs.OS), cmp.Or(opt.Log, slog.Default())
 	s := &Store{cfg: cfg, fs: opt.FS, logger: opt.Log, syncMode: cfg.FlushDiskType == SyncFlush}
 	s.SetHost(opt.Host)
-	if s.settings = opt.Settings; s.settings == nil {
+	s.settings = opt.Settings
+	if s.settings == nil {
 		s.settings = func() *Config { return &s.cfg }
 	}
 	s.appendErrorLog.Interval, s.damage.wakeup = time.Second, make(chan struct{}, 1)
@@ -263,7 +264,8 @@ func (s *Store) restoreFiles(recorded checkpointData, clean bool) error {
 	if recorded.durableOffset() == unknownOffset || recorded.geometry != s.cfg.geometry() {
 		return nil
 	}
-	if s.queues.restoresFiles = true; clean {
+	s.queues.restoresFiles = true
+	if clean {
 		s.log.cleanEnd = recorded.durableOffset()
 	}
 	l, start := s.log, recorded.logStart

@@ -13,7 +13,8 @@ func TestGroupWaitsForWorkAddedMeanwhile(t *testing.T) {
 		began := time.Now()
 		g.Go(func() { time.Sleep(2 * time.Second) })
 		time.AfterFunc(time.Second, func() { g.Go(func() { time.Sleep(2 * time.Second) }) })
-		if g.Wait(); time.Since(began) != 3*time.Second {
+		g.Wait()
+		if time.Since(began) != 3*time.Second {
 			t.Errorf("Wait returned after %s", time.Since(began))
 		}
 	})

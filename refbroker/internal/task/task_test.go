@@ -41,7 +41,10 @@ type blockedWaker struct {
 	release chan struct{}
 }
 
-func (w blockedWaker) Wake() { w.started.Add(1); <-w.release }
+func (w blockedWaker) Wake() {
+	w.started.Add(1)
+	<-w.release
+}
 
 func TestWakeListLimitsItsWorkers(t *testing.T) {
 	t.Parallel()

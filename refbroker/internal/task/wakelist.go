@@ -48,7 +48,8 @@ func (l *WakeList[T]) work() {
 	for {
 		l.mu.Lock()
 		if len(l.calls) == 0 {
-			if l.running--; l.running == 0 && l.idle != nil {
+			l.running--
+			if l.running == 0 && l.idle != nil {
 				close(l.idle)
 				l.idle = nil
 			}

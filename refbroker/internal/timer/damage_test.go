@@ -61,7 +61,8 @@ func TestOneDamagedFile(t *testing.T) {
 			if err := vfstest.Replace(w.disk, path, content); err != nil {
 				t.Fatal(err)
 			}
-			if w.open(); w.r.IntN(2) == 0 {
+			w.open()
+			if w.r.IntN(2) == 0 {
 				w.disk.Kill()
 				w.open()
 			}

@@ -108,7 +108,8 @@ func (t *Timer) moveTo(p *position, next, phys int64) {
 	}
 	p.next, t.next = next, next
 	i, _ := t.searchEnqueued(phys + 1)
-	if t.enqueuedAhead = t.enqueuedAhead[i:]; len(t.enqueuedAhead) == 0 {
+	t.enqueuedAhead = t.enqueuedAhead[i:]
+	if len(t.enqueuedAhead) == 0 {
 		t.enqueuedAhead = nil
 	}
 }

@@ -120,7 +120,8 @@ func send(t *testing.T, client *remoting.Client, addr string, h *protocol.SendMe
 		if err == nil && resp.Status == 0 {
 			return
 		}
-		if last = err; err == nil {
+		last = err
+		if err == nil {
 			last = resp.Remark
 		}
 	}
@@ -211,7 +212,10 @@ func TestOurFilesAreJavas(t *testing.T) {
 		}
 	}
 	var times []int64
-	logOf(t, theirs, func(_ int64, u unit) bool { times = append(times, u.writeTime); return true })
+	logOf(t, theirs, func(_ int64, u unit) bool {
+		times = append(times, u.writeTime)
+		return true
+	})
 	if len(times) < goldenMessages {
 		t.Fatalf("Java's timer log has %d units", len(times))
 	}

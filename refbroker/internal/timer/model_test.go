@@ -104,7 +104,8 @@ func (s *logStore) QueryKeys(topic, key string, limit int, begin, end int64, f f
 
 func (s *logStore) Append(m *protocol.Message) store.PutResult {
 	s.appends++
-	if s.spare--; s.fail != store.PutOK && s.spare < 0 {
+	s.spare--
+	if s.fail != store.PutOK && s.spare < 0 {
 		return store.PutResult{Status: s.fail}
 	}
 	m.StoreTimestamp, m.StoreHost, m.BornHost = *s.now, anyHost, anyHost
@@ -132,7 +133,8 @@ func (s *logStore) BeginAppend(m *protocol.Message) store.PutResult {
 
 func (s *logStore) FinishAppend(res *store.PutResult) {
 	s.staged = 0
-	if s.torn--; s.torn >= 0 {
+	s.torn--
+	if s.torn >= 0 {
 		s.records = slices.DeleteFunc(s.records, func(r record) bool { return r.phys == res.PhysicalOffset })
 		*res = store.PutResult{Status: store.UnknownError}
 	}
@@ -140,7 +142,8 @@ func (s *logStore) FinishAppend(res *store.PutResult) {
 
 func (s *logStore) AwaitFlush(_ int64, w store.Waiter) {
 	s.awaited++
-	if s.late--; s.late >= 0 {
+	s.late--
+	if s.late >= 0 {
 		if s.deposed != nil {
 			s.deposed()
 		}
@@ -151,7 +154,10 @@ func (s *logStore) AwaitFlush(_ int64, w store.Waiter) {
 }
 
 func (s *logStore) MaxPhysical() int64 { return s.end }
-func (s *logStore) Flush() error       { s.flushed = s.end; return nil }
+func (s *logStore) Flush() error {
+	s.flushed = s.end
+	return nil
+}
 
 func (s *logStore) LastStoreTime() int64 {
 	if len(s.records) == 0 {
@@ -287,7 +293,8 @@ func (w *world) down() {
 		w.now += w.r.Int64N(30 * 24 * 3600 * 1000) // longer than the wheel is
 	}
 	for w.timer == nil {
-		if w.open(); w.timer == nil {
+		w.open()
+		if w.timer == nil {
 			w.disk.Kill()
 		}
 	}

@@ -264,7 +264,8 @@ func overwrite(t *testing.T, path string, at int, with byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b[at] = with; with == 0 {
+	b[at] = with
+	if with == 0 {
 		clear(b[at:])
 	}
 	if err := os.WriteFile(path, b, 0o644); err != nil {

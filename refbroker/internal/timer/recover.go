@@ -168,7 +168,8 @@ func (r *recovery) findEnd(limit int64) error {
 	if lost > 0 {
 		t.log.Warn("truncating the timer log at a message that the commit log has lost", "position", end, "commitLogEnd", limit)
 	}
-	if r.damaged = end < t.checkpoint.LastTimerLogFlushPos; r.damaged && lost == 0 {
+	r.damaged = end < t.checkpoint.LastTimerLogFlushPos
+	if r.damaged && lost == 0 {
 		t.log.Error("the timer log is damaged: truncating it and rereading the later messages from the commit log",
 			"position", end, "checkpoint", t.checkpoint.LastTimerLogFlushPos)
 	}

@@ -111,7 +111,8 @@ func (t *Timer) rebuildSlots(from int64) error {
 // rereadFrom goes back to an offset of the timer topic. An earlier master has delivered some of those messages, but
 // the deliveries may have been truncated, so the next master must repeat them.
 func (t *Timer) rereadFrom(next int64) error {
-	if next = max(next, t.opt.Store.MinOffset(Topic, 0)); next >= t.next {
+	next = max(next, t.opt.Store.MinOffset(Topic, 0))
+	if next >= t.next {
 		return nil
 	}
 	t.generation++

@@ -291,7 +291,10 @@ func (t *Timer) fail(err error) error {
 func (t *Timer) lockAll() (unlock func()) {
 	t.flushMu.Lock()
 	t.mu.Lock()
-	return func() { t.mu.Unlock(); t.flushMu.Unlock() }
+	return func() {
+		t.mu.Unlock()
+		t.flushMu.Unlock()
+	}
 }
 
 func (t *Timer) now() int64 { return t.opt.Now().UnixMilli() }

@@ -59,7 +59,8 @@ func openWheel(fsys vfs.FS, path string, precision, slots int64) (w *wheel, fres
 	}
 	w = &wheel{file: f, precision: precision, slots: slots, chunks: make([]*chunk, slots/chunkSlots)}
 	size, err := f.Size()
-	if fresh = size != slots*slotSize; err == nil && fresh {
+	fresh = size != slots*slotSize
+	if err == nil && fresh {
 		err = f.Truncate(0)
 	}
 	if err != nil {

@@ -48,7 +48,10 @@ func Touch(path string, b []byte, off int64) error {
 	if len(b) == 0 {
 		return nil
 	}
-	err := Guard(func() error { touch(b); return nil })
+	err := Guard(func() error {
+		touch(b)
+		return nil
+	})
 	if err == nil {
 		return nil
 	}

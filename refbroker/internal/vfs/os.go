@@ -102,7 +102,8 @@ func (f *osFile) fail(op string, err error) error {
 // in full.
 func (f *osFile) writeZeros(off, n int64) error {
 	size, err := f.Size()
-	if n = min(n, size-off); err != nil || n <= 0 { // the length must not change
+	n = min(n, size-off)
+	if err != nil || n <= 0 { // the length must not change
 		return err
 	}
 	zeros, b := make([]byte, min(n, 1<<20)), make([]byte, min(n, 1<<20))

@@ -187,7 +187,8 @@ func TestLongRowNamesLeaveRoomForBars(t *testing.T) {
 	svg := c.SVG(Narrow, "rows", false)
 	var left, top, right float64
 	_, area, _ := strings.Cut(string(svg), `data-area="`)
-	if _, _ = fmt.Sscan(area, &left, &top, &right); !(right-left > 50) {
+	_, _ = fmt.Sscan(area, &left, &top, &right)
+	if !(right-left > 50) {
 		t.Errorf("the bars go from %v to %v", left, right)
 	}
 }

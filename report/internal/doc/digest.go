@@ -129,7 +129,8 @@ func rankOf(bad bool) Rank {
 
 // Table adds a block with the rows of a table, which may be nil.
 func (d *Digest) Table(name string, t *Table) {
-	if d.Block(name, true); t == nil {
+	d.Block(name, true)
+	if t == nil {
 		return
 	}
 	widths, fits := fitColumns(*t, d.Options.Columns())
@@ -236,7 +237,8 @@ func (d *Digest) omit(rank Rank) bool {
 	if longest == nil {
 		return false
 	}
-	if longest.omitted += longest.entries[at].items; rank == Failure {
+	longest.omitted += longest.entries[at].items
+	if rank == Failure {
 		longest.failed += longest.entries[at].items
 	}
 	longest.entries = slices.Delete(longest.entries, at, at+1)

@@ -178,7 +178,8 @@ func (s *Section) AddTables(tables ...Table) {
 
 // With returns the section with those tables that have rows, or nil if none has.
 func (s Section) With(tables ...Table) *Section {
-	if s.AddTables(tables...); len(s.Tables) == 0 {
+	s.AddTables(tables...)
+	if len(s.Tables) == 0 {
 		return nil
 	}
 	return &s

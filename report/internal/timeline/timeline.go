@@ -82,7 +82,8 @@ func (r *Reader) Read(l locale.Language, rec *results.Record, from, to float64) 
 	points := rec.Points
 	first := sort.Search(len(points), func(i int) bool { return float64(points[i].EndMillis) > from*1000+0.5 })
 	last := sort.Search(len(points), func(i int) bool { return float64(points[i].EndMillis-points[i].SpanMillis) >= to*1000-0.5 })
-	if g.Zoomed = from < to && first < last; g.Zoomed {
+	g.Zoomed = from < to && first < last
+	if g.Zoomed {
 		points = points[first:last]
 	}
 	r.joinColumns(g, points)

@@ -80,7 +80,10 @@ func RunConcurrently[F any](t *testing.T, n int, parts map[string]F, run func(*t
 	var all errgroup.Group
 	all.SetLimit(n)
 	for name, part := range parts {
-		all.Go(func() error { t.Run(name, func(t *testing.T) { run(t, part) }); return nil })
+		all.Go(func() error {
+			t.Run(name, func(t *testing.T) { run(t, part) })
+			return nil
+		})
 	}
 	_ = all.Wait()
 }

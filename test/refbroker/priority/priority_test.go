@@ -61,7 +61,10 @@ func testCluster(t *testing.T, nameServer, proxy string) {
 			}
 			b.createTopic(name, "PRIORITY", 8)
 			b.createTopic(name+"-normal", "NORMAL", 1)
-			harness.Eventually(b.t, func() error { _, err := admin.At(client, nameServer).Route(t.Context(), name+"-normal"); return err })
+			harness.Eventually(b.t, func() error {
+				_, err := admin.At(client, nameServer).Route(t.Context(), name+"-normal")
+				return err
+			})
 			d, err := open()
 			harness.Must(b.t, err)
 			defer d.Close()
@@ -206,7 +209,10 @@ func testDriver(b broker, d driver.Driver, topic string) {
 	harness.Eventually(t, func() (err error) {
 		c, err = d.NewConsumer(t.Context(), driver.ConsumerConfig{
 			Group: topic, Instance: "c-" + topic, Topic: topic, Tags: "*", Mode: driver.Pop, Threads: 1, PullBatch: 32, Invisible: time.Hour,
-			Handle: func(r *driver.Received) error { received <- r.Priority; return nil },
+			Handle: func(r *driver.Received) error {
+				received <- r.Priority
+				return nil
+			},
 		})
 		return err
 	})
@@ -281,7 +287,10 @@ func (b broker) pop(group, topic string, n int, batch int32) (all []protocol.Mes
 			BornTime: time.Now().UnixMilli(), PollTime: timeout.Milliseconds(), InitMode: protocol.PopFromMin,
 		}))
 		harness.Must(b.t, err)
-		harness.Must(b.t, protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error { all = append(all, *m); return nil }))
+		harness.Must(b.t, protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
+			all = append(all, *m)
+			return nil
+		}))
 	}
 	return all
 }

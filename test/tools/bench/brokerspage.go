@@ -259,7 +259,8 @@ func drawHeadlines(all []outcome) []byte {
 		c := o.columns[0]
 		panel := compare.BarPanel{Title: o.panel, Values: map[string]float64{}, Format: c.text}
 		for _, system := range o.systems {
-			if rows = appendUnique(rows, system); o.hasMedian(system, c) {
+			rows = appendUnique(rows, system)
+			if o.hasMedian(system, c) {
 				panel.Values[system] = o.median(system, c)
 			}
 		}

@@ -126,14 +126,18 @@ func (t *target) consume(ctx context.Context, cfg driver.ConsumerConfig, members
 			r.fail(fmt.Errorf("an acknowledgement failed (code %d %s)", e.Code, e.Text))
 		}
 	})
-	cfg.Handle = func(m *driver.Received) error { r.add(m.Body); return nil }
+	cfg.Handle = func(m *driver.Received) error {
+		r.add(m.Body)
+		return nil
+	}
 	var running errgroup.Group
 	for i := range members {
 		cfg := cfg
 		cfg.Instance = fmt.Sprint(cfg.Group, "-", i)
 		running.Go(func() error {
 			c, err := t.driver.NewConsumer(ctx, cfg)
-			if r.fail(err); err != nil {
+			r.fail(err)
+			if err != nil {
 				return nil //nolint:nilerr // r has it
 			}
 			r.wait(ctx)
@@ -276,7 +280,8 @@ func filterLoop(cfg *driver.ConsumerConfig, queue int32) requestLoop {
 			return 0, err
 		}
 		scanned := response.NextBeginOffset - header.QueueOffset
-		if header.QueueOffset += scanned; header.QueueOffset >= length {
+		header.QueueOffset += scanned
+		if header.QueueOffset >= length {
 			if len(matched) != length/100 {
 				return 0, fmt.Errorf("the filter matched %d messages of queue %d, not %d", len(matched), queue, length/100)
 			}

@@ -77,7 +77,8 @@ func (f *forwarder) pull(r *remoting.Request) {
 	if q.held != nil { // of an earlier measurement
 		q.held.Ignore()
 	}
-	if q.held = r; len(q.records) > 0 {
+	q.held = r
+	if len(q.records) > 0 {
 		f.deliver(h.QueueID)
 	}
 }

@@ -107,7 +107,8 @@ func (b *bench) tryHeap(ctx context.Context, reference, small *target) (share, a
 		if err := b.addRates(ctx, sums, reference, small); err != nil {
 			return 0, 0, err
 		}
-		if share = sums[small] / sums[reference]; share >= minShareOfMax || share < nearMiss {
+		share = sums[small] / sums[reference]
+		if share >= minShareOfMax || share < nearMiss {
 			break
 		}
 	}

@@ -138,7 +138,10 @@ func (t *target) followQueue(ctx context.Context, client *remoting.Client, queue
 			return err
 		}
 		header.QueueOffset = response.NextBeginOffset
-		return protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error { handle(m.Body); return nil })
+		return protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
+			handle(m.Body)
+			return nil
+		})
 	}
 	onResponse = func(resp *protocol.Command, err error) {
 		if r.isOver() {

@@ -162,7 +162,8 @@ func (t *target) startWithOrders(ctx context.Context, messages int) error {
 		m := numberedMessage(number, 1024)
 		m.Properties = append(m.Properties,
 			driver.Property{Name: "region", Value: "eu"}, driver.Property{Name: "amount", Value: strconv.Itoa(orderAmount(number))})
-		if m.Tag = "small"; isRare(number) {
+		m.Tag = "small"
+		if isRare(number) {
 			m.Tag = rareTag
 		}
 		return m

@@ -48,7 +48,10 @@ func (d dataset) due(all []stage, patterns string) ([]stage, error) {
 	chosen, err := choose(all, patterns)
 	return slices.DeleteFunc(slices.Clone(all), func(s stage) bool {
 		if patterns == "" {
-			return !slices.ContainsFunc(s.rows, func(r row) bool { _, measured := d[s.name].Samples[r.name]; return !measured })
+			return !slices.ContainsFunc(s.rows, func(r row) bool {
+				_, measured := d[s.name].Samples[r.name]
+				return !measured
+			})
 		}
 		return !slices.ContainsFunc(chosen, func(c stage) bool { return c.name == s.name })
 	}), err

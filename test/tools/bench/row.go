@@ -141,13 +141,17 @@ func choose(all []stage, patterns string) ([]stage, error) {
 	for _, s := range all {
 		wanted := map[string]bool{}
 		for _, r := range s.rows {
-			matches := func(pattern string) bool { ok, _ := path.Match(pattern, r.name); return ok }
+			matches := func(pattern string) bool {
+				ok, _ := path.Match(pattern, r.name)
+				return ok
+			}
 			if slices.ContainsFunc(strings.Split(patterns, ","), matches) {
 				wanted[r.name], wanted[r.from] = true, true
 			}
 			unmatched = slices.DeleteFunc(unmatched, matches)
 		}
-		if s.rows = slices.DeleteFunc(slices.Clone(s.rows), func(r row) bool { return !wanted[r.name] }); len(s.rows) > 0 {
+		s.rows = slices.DeleteFunc(slices.Clone(s.rows), func(r row) bool { return !wanted[r.name] })
+		if len(s.rows) > 0 {
 			chosen = append(chosen, s)
 		}
 	}

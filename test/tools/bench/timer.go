@@ -50,7 +50,8 @@ func (t *target) measureTimersOnce(ctx context.Context) (s sample, _ error) {
 		if err := t.scheduleTimers(ctx, due); err != nil {
 			return 0, err
 		}
-		if t.timerScheduling = time.Since(began); time.Until(due) < timerMargin {
+		t.timerScheduling = time.Since(began)
+		if time.Until(due) < timerMargin {
 			s.Invalid, s.Note = true, "the timers were not scheduled before they were due"
 		}
 		return t.consume(ctx, driver.ConsumerConfig{Group: group, Topic: timerTopic, Threads: consumers}, 1, r)

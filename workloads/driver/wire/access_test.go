@@ -71,7 +71,10 @@ func TestAccess(t *testing.T) {
 		got := make(chan string, 2)
 		c, err := d.NewConsumer(t.Context(), driver.ConsumerConfig{
 			Group: "cg", Instance: "c", Topic: "orders", Threads: 1, Mode: mode,
-			Handle: func(r *driver.Received) error { got <- string(r.Body); return nil },
+			Handle: func(r *driver.Received) error {
+				got <- string(r.Body)
+				return nil
+			},
 		})
 		if err != nil {
 			t.Fatal(err)

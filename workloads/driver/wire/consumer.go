@@ -252,7 +252,10 @@ func (c *consumer) Close(ctx context.Context) error {
 	c.mu.Unlock()
 	c.nameServers.watchers.remove(c.topics[0], c.needRebalance)
 	finished := make(chan struct{})
-	go func() { c.workers.Wait(); close(finished) }()
+	go func() {
+		c.workers.Wait()
+		close(finished)
+	}()
 	var err error
 	select {
 	case <-finished:

@@ -374,7 +374,10 @@ func TestSilentBroker(t *testing.T) {
 		}
 		return true
 	})
-	silent.override(func(r *remoting.Request) bool { r.Ignore(); return true })
+	silent.override(func(r *remoting.Request) bool {
+		r.Ignore()
+		return true
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c, err := open(t, f).NewConsumer(ctx, driver.ConsumerConfig{Group: "cg", Instance: "one", Topic: "orders", SQL: "a > 1"})
@@ -393,7 +396,10 @@ func TestMembersOfAllBrokers(t *testing.T) {
 	restarted, other, hangs, nobody := newFakeCluster(t), newFakeCluster(t), newFakeCluster(t), newFakeCluster(t)
 	restarted.groups["cg"] = map[string]*remoting.Conn{"one": nil}
 	other.groups["cg"] = map[string]*remoting.Conn{"two": nil, "one": nil}
-	hangs.override(func(r *remoting.Request) bool { r.Ignore(); return true })
+	hangs.override(func(r *remoting.Request) bool {
+		r.Ignore()
+		return true
+	})
 	c := open(t, other).newConsumer(driver.ConsumerConfig{Group: "cg"})
 	defer c.client.Close()
 	var got []string
@@ -416,7 +422,10 @@ func TestHangingNameServer(t *testing.T) {
 	t.Parallel()
 	hangs, alive := newFakeCluster(t), newFakeCluster(t)
 	alive.addTopic("orders", 2)
-	hangs.override(func(r *remoting.Request) bool { r.Ignore(); return true })
+	hangs.override(func(r *remoting.Request) bool {
+		r.Ignore()
+		return true
+	})
 	names, err := newNameServers(&Options{NameServers: []string{hangs.addr, alive.addr}})
 	if err != nil {
 		t.Fatal(err)

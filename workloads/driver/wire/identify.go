@@ -93,7 +93,8 @@ func (a *Access) watchCertificateRequests() *atomic.Bool {
 	get := a.TLS.GetClientCertificate
 	a.TLS = a.TLS.Clone()
 	a.TLS.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		if asked.Store(true); get == nil {
+		asked.Store(true)
+		if get == nil {
 			return new(tls.Certificate), nil
 		}
 		return get(request)

@@ -130,7 +130,8 @@ func (p *popper) sendPop() *popBatch {
 // the pop may have waited for messages.
 func (b *popBatch) complete(resp *protocol.Command, err error) {
 	b.expires = time.Now().Add(b.p.c.cfg.Invisible)
-	if b.err = err; err == nil {
+	b.err = err
+	if err == nil {
 		b.err = b.read(resp)
 	}
 	close(b.done)

@@ -41,7 +41,8 @@ func (c *consumer) subscriptions() []protocol.SubscriptionData {
 	for _, own.Topic = range c.topics {
 		out = append(out, own)
 	}
-	if all.Topic = c.retryTopic; all.Topic != "" {
+	all.Topic = c.retryTopic
+	if all.Topic != "" {
 		out = append(out, all)
 	}
 	return out

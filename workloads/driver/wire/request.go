@@ -152,7 +152,8 @@ func (c *consumer) reply(m *protocol.Message, r *driver.Received, addr string) {
 	if !ok {
 		return
 	}
-	if cmd.Body = c.cfg.Reply(r); cmd.Body != nil {
+	cmd.Body = c.cfg.Reply(r)
+	if cmd.Body != nil {
 		c.invokeAsync(driver.OpReply, addr, cmd)
 	}
 }

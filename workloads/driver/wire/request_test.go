@@ -117,7 +117,10 @@ func newRequester(t *testing.T, f *fakeCluster, timeout time.Duration) (driver.P
 func TestCloseEndsRequests(t *testing.T) {
 	t.Parallel()
 	acked := make(chan struct{})
-	f := requestCluster(t, func(r *remoting.Request, _ string) { stored(r); close(acked) })
+	f := requestCluster(t, func(r *remoting.Request, _ string) {
+		stored(r)
+		close(acked)
+	})
 	p, done := newRequester(t, f, time.Hour)
 	p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: -1, Request: true})
 	await(t, acked)

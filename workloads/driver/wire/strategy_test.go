@@ -190,7 +190,10 @@ func TestResetByTheBroker(t *testing.T) {
 		f, s, release, reached := newFakeCluster(t), &transcript{}, make(chan struct{}), make(chan struct{})
 		f.addTopic("orders", 1)
 		fill(f, 20, "")
-		once := sync.OnceFunc(func() { close(reached); <-release })
+		once := sync.OnceFunc(func() {
+			close(reached)
+			<-release
+		})
 		c := joinAs(t, f, driver.ConsumerConfig{Mode: mode, Threads: 1, Handle: func(r *driver.Received) error {
 			if r.Offset == 9 {
 				once()

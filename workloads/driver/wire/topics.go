@@ -84,7 +84,8 @@ func (a *Admin) CreateTopics(ctx context.Context, topics []string, queues int, a
 		created[i] = ""
 		return err
 	})
-	if created = slices.DeleteFunc(created, func(topic string) bool { return topic == "" }); err != nil || len(created) == 0 {
+	created = slices.DeleteFunc(created, func(topic string) bool { return topic == "" })
+	if err != nil || len(created) == 0 {
 		return nil, err
 	}
 	masters, err := a.nameServers.masters(ctx)

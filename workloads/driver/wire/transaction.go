@@ -66,7 +66,8 @@ func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMess
 func unresolvedResult(res driver.Result, err error) driver.Result {
 	res.Remark = err.Error()
 	if res.Outcome == driver.Acked {
-		if res.Outcome = outcomeOf(err); !res.Outcome.Unknown() {
+		res.Outcome = outcomeOf(err)
+		if !res.Outcome.Unknown() {
 			res.Outcome = driver.Broken
 		}
 	}

@@ -143,7 +143,8 @@ func TestHeartbeatAfterBrokerRestart(t *testing.T) {
 			r.Conn.Close()
 			return true
 		case protocol.CodeHeartBeat:
-			if beats++; beats < 3 {
+			beats++
+			if beats < 3 {
 				r.Error(protocol.RespSystemError, "not yet")
 				return true
 			}

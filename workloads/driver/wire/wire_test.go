@@ -103,7 +103,8 @@ func TestSendSpreadsOverQueues(t *testing.T) {
 		}
 		offsets = append(offsets, o.r.Offset)
 	}
-	if slices.Sort(offsets); !slices.Equal(offsets, []int64{0, 0, 0, 0, 1, 1, 1, 1, 2}) {
+	slices.Sort(offsets)
+	if !slices.Equal(offsets, []int64{0, 0, 0, 0, 1, 1, 1, 1, 2}) {
 		t.Errorf("offsets %v: not round robin", offsets)
 	}
 	m := topic.queues[1][0]
@@ -132,7 +133,10 @@ func TestOutcomes(t *testing.T) {
 		{"busy", respondWith(2), driver.Result{Outcome: driver.Busy, Code: 2, Remark: "why", Offset: -1}},
 		{"rejected", respondWith(14), driver.Result{Outcome: driver.Rejected, Code: 14, Remark: "why", Offset: -1}},
 		{"timeout", func(*remoting.Request) bool { return true }, driver.Result{Outcome: driver.Timeout, Offset: -1}},
-		{"broken", func(r *remoting.Request) bool { r.Conn.Close(); return true }, driver.Result{Outcome: driver.Broken, Offset: -1}},
+		{"broken", func(r *remoting.Request) bool {
+			r.Conn.Close()
+			return true
+		}, driver.Result{Outcome: driver.Broken, Offset: -1}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -375,7 +379,10 @@ func TestSendAllocations(t *testing.T) {
 		for _, jsonHeaders := range []bool{false, true} {
 			l := newPipeline(t, 32, jsonHeaders, change)
 			const n = 2000
-			if got := testing.AllocsPerRun(1, func() { l.send(n); l.enqueue(n) }) / (2 * n); got > allocsPerSend {
+			if got := testing.AllocsPerRun(1, func() {
+				l.send(n)
+				l.enqueue(n)
+			}) / (2 * n); got > allocsPerSend {
 				t.Errorf("%s, JSON %t: %.2f allocations a message, want at most %d", name, jsonHeaders, got, allocsPerSend)
 			}
 		}

@@ -108,7 +108,8 @@ func NewShardSchedule(plan *workloads.Plan, g, shard, of int) *Schedule {
 		start += p.Duration
 		if a := InPhase(plan, g, p); a != nil {
 			d.setArrivals(a)
-			if d.messages = a.Messages; p.OpenEnded() && a.Process != workloads.Closed {
+			d.messages = a.Messages
+			if p.OpenEnded() && a.Process != workloads.Closed {
 				d.reserved = p.Messages
 			}
 		}

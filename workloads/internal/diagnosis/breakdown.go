@@ -61,7 +61,8 @@ func (p *phaseEvidence) newSendPath(o results.Operation) *sendPath {
 	// Other systems give messages the producer's time. Truncation lowers the fastest store time by a millisecond, and the mean by half.
 	waited := ratio(s.received.UntilStored, s.received.Stored) - millisecond/2 - s.generator
 	clockMoved := waited > 2*s.inside && o.Failures() == 0
-	if s.isDivided = p.run.Profile.System == "" && s.received.Stored > 0 && s.inside >= minDivisible && !clockMoved; s.isDivided {
+	s.isDivided = p.run.Profile.System == "" && s.received.Stored > 0 && s.inside >= minDivisible && !clockMoved
+	if s.isDivided {
 		s.beforeStore = min(max(0, waited), s.inside)
 		s.afterStore = s.inside - s.beforeStore
 	}

@@ -61,7 +61,8 @@ func (s *sendPath) cost(delay float64) float64 {
 func (b *brokerReview) compare(delayOf func(*sendPath) float64) (text i18n.Message, notable bool) {
 	own, noise := delayOf(b.sendPath), b.phase.noise()
 	limit := minCommonDelay + noiseFactor*noise
-	if text = i18n.Plain(i18n.Micros(own)); len(b.peers) > 0 {
+	text = i18n.Plain(i18n.Micros(own))
+	if len(b.peers) > 0 {
 		slices.SortStableFunc(b.peers, func(x, y *sendPath) int { return cmp.Compare(delayOf(x), delayOf(y)) })
 		peer := b.peers[(len(b.peers)-1)/2]
 		text = i18n.Sprintf("%s (%s: %s)", text, peer.name, i18n.Micros(delayOf(peer)))

@@ -46,7 +46,8 @@ func (p *phaseEvidence) joinCommon(all []candidate, paths []*sendPath) []candida
 		if count[c.Cause] < brokers && (c.Cause != results.CauseUnexplained || !areEquallySlow(paths)) {
 			continue
 		}
-		switch c.impact = impact[c.Cause]; {
+		c.impact = impact[c.Cause]
+		switch {
 		case p.isMachineBusy() && (c.Cause == results.CauseUnexplained || c.Cause == results.CauseBrokerCPU && p.sharesMachine()):
 			c.Finding = p.busyMachineFinding()
 		case c.Cause == results.CauseProxy:

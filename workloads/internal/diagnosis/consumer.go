@@ -35,7 +35,8 @@ func (p *phaseEvidence) consumerFindings() (all []candidate) {
 				continue
 			}
 			g.total.Add(t)
-			if addTimes(g.members, key.member, t); key.queue >= 0 {
+			addTimes(g.members, key.member, t)
+			if key.queue >= 0 {
 				addTimes(g.queues, fmt.Sprint(key.broker, "/", key.queue), t)
 			}
 		}

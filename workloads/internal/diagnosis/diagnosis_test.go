@@ -125,10 +125,13 @@ func TestFindings(t *testing.T) {
 		"one just above the limit": {func(m *model) { m.noise, m.a.queue, m.b.queue = 30_000, 110_000, 90_000 }, "unexplained cluster"},
 		"a queue on the way":       {func(m *model) { m.a.queue = 150_000 }, "unexplained a"},
 		"generator":                {func(m *model) { m.lateness = 50_000 }, "generator generator"},
-		"consumer threads":         {func(m *model) { m.a.wait, m.a.processing = 1e6, 25_000; m.b = m.a }, "consumerThreads g"},
-		"slow member":              {func(m *model) { m.b.wait, m.b.processing, m.a.processing = 1e6, 25_000, 2000 }, "slowMember g 1"},
-		"hot queue":                {func(m *model) { m.a.wait, m.a.processing, m.b.processing, m.b.messages = 1e6, 25_000, 25_000, 100 }, "hotQueue t a/0"},
-		"idle members rank last":   {func(m *model) { m.group.Members, m.a.flush = 5, 20_000 }, "disk a, idleMembers g"},
+		"consumer threads": {func(m *model) {
+			m.a.wait, m.a.processing = 1e6, 25_000
+			m.b = m.a
+		}, "consumerThreads g"},
+		"slow member":            {func(m *model) { m.b.wait, m.b.processing, m.a.processing = 1e6, 25_000, 2000 }, "slowMember g 1"},
+		"hot queue":              {func(m *model) { m.a.wait, m.a.processing, m.b.processing, m.b.messages = 1e6, 25_000, 25_000, 100 }, "hotQueue t a/0"},
+		"idle members rank last": {func(m *model) { m.group.Members, m.a.flush = 5, 20_000 }, "disk a, idleMembers g"},
 		"at most three": {func(m *model) { m.group.Members, m.a.flush, m.b.queues.Write = 5, 20_000, 6 },
 			"unreadableQueues t, disk a, unevenRoute t"},
 		"proxy": {func(m *model) {
@@ -190,7 +193,8 @@ func TestBreakdown(t *testing.T) {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
-	if d = diagnose(t, func(m *model) { m.finish = withoutRights }); !strings.Contains(d.Limitation.Text, "admin rights") {
+	d = diagnose(t, func(m *model) { m.finish = withoutRights })
+	if !strings.Contains(d.Limitation.Text, "admin rights") {
 		t.Errorf("the limitation is %q", d.Limitation)
 	}
 }

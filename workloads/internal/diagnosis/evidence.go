@@ -178,7 +178,8 @@ func (d distribution) above(limit float64) (m mean) {
 func (d distribution) quantile(q float64) (v float64) {
 	rank := q * d.above(0).weight
 	for _, v = range sortedKeys(d) {
-		if rank -= d[v]; rank < 0 {
+		rank -= d[v]
+		if rank < 0 {
 			break
 		}
 	}

@@ -30,12 +30,18 @@ func TestLoss(t *testing.T) {
 		{name: "messages have not arrived yet", happens: leave50, want: inconclusive, says: lines{notConsumed + longerDrain}},
 		{
 			name: "the messages are not due yet", workload: "phases: {load: {duration: 9s, arrivals: 200/s}, rest: {drain: true}}",
-			happens: func(w *world) { leave50(w); w.LongestDelay = time.Minute },
-			want:    inconclusive, says: lines{notConsumed + longerDrain + "…--set phases.rest.duration=120s"},
+			happens: func(w *world) {
+				leave50(w)
+				w.LongestDelay = time.Minute
+			},
+			want: inconclusive, says: lines{notConsumed + longerDrain + "…--set phases.rest.duration=120s"},
 		}, {
-			name:    "a request fails in the last moment, which does not explain the missing messages",
-			happens: func(w *world) { leave50(w); w.ClientErrors = failingRequests(driver.OpPull, 9, 10, false) },
-			want:    inconclusive, says: lines{notConsumed + longerDrain, "failed client requests (pull)"},
+			name: "a request fails in the last moment, which does not explain the missing messages",
+			happens: func(w *world) {
+				leave50(w)
+				w.ClientErrors = failingRequests(driver.OpPull, 9, 10, false)
+			},
+			want: inconclusive, says: lines{notConsumed + longerDrain, "failed client requests (pull)"},
 		}, {
 			name: "all deliveries have just arrived, and messages without a subscriber cannot be read back",
 			happens: func(w *world) {
@@ -45,9 +51,12 @@ func TestLoss(t *testing.T) {
 			},
 			want: inconclusive, says: lines{notConsumed + "let the run read its messages back"},
 		}, {
-			name:    "messages wait for a broker that the plan leaves down",
-			happens: func(w *world) { leave50(w); w.fault(brokerA, 5, theEnd) },
-			want:    inconclusive, says: lines{notConsumed + "let each fault end before the run does"},
+			name: "messages wait for a broker that the plan leaves down",
+			happens: func(w *world) {
+				leave50(w)
+				w.fault(brokerA, 5, theEnd)
+			},
+			want: inconclusive, says: lines{notConsumed + "let each fault end before the run does"},
 		}, {
 			name: "a restarted broker rejects the consumers until their next heartbeat",
 			happens: func(w *world) {
@@ -57,21 +66,30 @@ func TestLoss(t *testing.T) {
 			},
 			want: inconclusive, says: lines{notConsumed + longerDrain, "failed client requests (pull)"},
 		}, {
-			name:    "some messages are lost, and others have not arrived",
-			happens: func(w *world) { lose50(w); leave50(w) },
-			want:    fail, says: lines{isLost},
+			name: "some messages are lost, and others have not arrived",
+			happens: func(w *world) {
+				lose50(w)
+				leave50(w)
+			},
+			want: fail, says: lines{isLost},
 		}, {
-			name:    "messages are left as planned, and were read back",
-			happens: func(w *world) { leave50(w); w.group("billing").LeftAsPlanned = 50 },
-			want:    pass,
+			name: "messages are left as planned, and were read back",
+			happens: func(w *world) {
+				leave50(w)
+				w.group("billing").LeftAsPlanned = 50
+			},
+			want: pass,
 		}, {
 			name:     "the threshold would hold even if all missing messages were lost",
 			workload: "thresholds: [{threshold: lost <= 50, replacesDefault: true}]",
 			happens:  leave50, want: pass,
 		}, {
 			name: "missing messages leave other counts proven", workload: "thresholds: [duplicated == 0]",
-			happens: func(w *world) { leave50(w); w.group("billing").NotReached = 5 },
-			want:    inconclusive, says: lines{notConsumed, "proven duplicated == 0: 0."},
+			happens: func(w *world) {
+				leave50(w)
+				w.group("billing").NotReached = 5
+			},
+			want: inconclusive, says: lines{notConsumed, "proven duplicated == 0: 0."},
 		}, {
 			name:     "only the broker can evaluate the filter of one group",
 			workload: twoGroups + "thresholds: [billing.lost == 0, audit.lost <= 1, duplicated == 0]",
@@ -84,8 +102,12 @@ func TestLoss(t *testing.T) {
 		}, {
 			name:     "one group has other members, and the other is slow",
 			workload: twoGroups + "thresholds: [audit.lost == 0, billing.lost == 0]",
-			happens:  func(w *world) { leave50(w); w.Groups[0].Shared = true; w.group("audit").Left = 7 },
-			want:     inconclusive,
+			happens: func(w *world) {
+				leave50(w)
+				w.Groups[0].Shared = true
+				w.group("audit").Left = 7
+			},
+			want: inconclusive,
 			says: lines{
 				"unknown lost == 0…stop the other members of consumer group billing",
 				"unknown billing.lost == 0…stop the other members",
@@ -93,12 +115,18 @@ func TestLoss(t *testing.T) {
 			},
 		}, {
 			name: "the group with other members has received everything", workload: twoGroups,
-			happens: func(w *world) { leave50(w); w.Groups[1].Shared = true },
-			want:    inconclusive, says: lines{notConsumed + longerDrain},
+			happens: func(w *world) {
+				leave50(w)
+				w.Groups[1].Shared = true
+			},
+			want: inconclusive, says: lines{notConsumed + longerDrain},
 		}, {
-			name:    "the messages may be in the dead letter queue",
-			happens: func(w *world) { leave50(w); w.Groups[0].DeadLettersUnread = true },
-			want:    inconclusive, says: lines{notConsumed + "use an account that may read the dead letter queue"},
+			name: "the messages may be in the dead letter queue",
+			happens: func(w *world) {
+				leave50(w)
+				w.Groups[0].DeadLettersUnread = true
+			},
+			want: inconclusive, says: lines{notConsumed + "use an account that may read the dead letter queue"},
 		}, {
 			name: "nothing was acknowledged, so nothing could be lost", workload: "thresholds: [lost == 0]",
 			happens: func(w *world) { w.reject("", 0, theEnd, 100) },
@@ -107,53 +135,85 @@ func TestLoss(t *testing.T) {
 				tooManyErrors, "refuted send.count > 0", "unknown lost == 0: not measured. Advice: remove the threshold",
 			},
 		}, {
-			name:    "the read-back fails",
-			happens: func(w *world) { leave50(w); w.ReadBackErr = errors.New("timeout") },
-			want:    inconclusive,
-			says:    lines{notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout"},
+			name: "the read-back fails",
+			happens: func(w *world) {
+				leave50(w)
+				w.ReadBackErr = errors.New("timeout")
+			},
+			want: inconclusive,
+			says: lines{notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout"},
 		}, {
 			name: "a rewind skips messages, which are read back", happens: skip50, want: pass,
 		}, {
 			name: "a rewind skips messages, and the read-back fails", workload: twoGroups + "thresholds: [audit.lost == 0, duplicated == 0]",
-			happens: func(w *world) { skip50(w); w.ReadBackErr = errors.New("timeout") },
-			want:    inconclusive,
+			happens: func(w *world) {
+				skip50(w)
+				w.ReadBackErr = errors.New("timeout")
+			},
+			want: inconclusive,
 			says: lines{
 				notConsumed + "make sure that all brokers can be read", "missing messages failed: timeout", "proven audit.lost == 0",
 				"proven duplicated == 0",
 			},
 		}, {
-			name:    "a rewind skips messages, and retention deletes them",
-			happens: func(w *world) { skip50(w); w.Expired = true },
-			want:    inconclusive, says: lines{notConsumed + "let the brokers keep the messages"},
+			name: "a rewind skips messages, and retention deletes them",
+			happens: func(w *world) {
+				skip50(w)
+				w.Expired = true
+			},
+			want: inconclusive, says: lines{notConsumed + "let the brokers keep the messages"},
 		}, {
-			name:    "a rewind skips messages, and the run may not read back",
-			happens: func(w *world) { skip50(w); w.CannotRead = true },
-			want:    inconclusive, says: lines{notConsumed + "let the run read its messages back"},
+			name: "a rewind skips messages, and the run may not read back",
+			happens: func(w *world) {
+				skip50(w)
+				w.CannotRead = true
+			},
+			want: inconclusive, says: lines{notConsumed + "let the run read its messages back"},
 		}, {
-			name:    "a rewind skips messages that were not read back, and others are lost",
-			happens: func(w *world) { skip50(w); lose50(w); w.CannotRead = true },
-			want:    fail, says: lines{isLost},
+			name: "a rewind skips messages that were not read back, and others are lost",
+			happens: func(w *world) {
+				skip50(w)
+				lose50(w)
+				w.CannotRead = true
+			},
+			want: fail, says: lines{isLost},
 		}, {
-			name:    "retention has deleted messages",
-			happens: func(w *world) { leave50(w); w.Expired = true },
-			want:    inconclusive, says: lines{notConsumed + "let the brokers keep the messages"},
+			name: "retention has deleted messages",
+			happens: func(w *world) {
+				leave50(w)
+				w.Expired = true
+			},
+			want: inconclusive, says: lines{notConsumed + "let the brokers keep the messages"},
 		}, {
-			name:    "the consumers' requests keep failing",
-			happens: func(w *world) { leave50(w); w.ClientErrors = failingRequests(driver.OpPull, 3, 10, false) },
-			want:    inconclusive,
-			says:    lines{notConsumed + "remove the cause…(pull) keep failing", "failed client requests (pull)"},
+			name: "the consumers' requests keep failing",
+			happens: func(w *world) {
+				leave50(w)
+				w.ClientErrors = failingRequests(driver.OpPull, 3, 10, false)
+			},
+			want: inconclusive,
+			says: lines{notConsumed + "remove the cause…(pull) keep failing", "failed client requests (pull)"},
 		}, {
-			name:    "the run may not read back",
-			happens: func(w *world) { leave50(w); w.CannotRead = true },
-			want:    inconclusive, says: lines{notConsumed + "let the run read its messages back"},
+			name: "the run may not read back",
+			happens: func(w *world) {
+				leave50(w)
+				w.CannotRead = true
+			},
+			want: inconclusive, says: lines{notConsumed + "let the run read its messages back"},
 		}, {
-			name:    "the run may not read back, but messages were still arriving",
-			happens: func(w *world) { leave50(w); w.CannotRead = true; w.Receiving = true },
-			want:    inconclusive, says: lines{notConsumed + longerDrain},
+			name: "the run may not read back, but messages were still arriving",
+			happens: func(w *world) {
+				leave50(w)
+				w.CannotRead = true
+				w.Receiving = true
+			},
+			want: inconclusive, says: lines{notConsumed + longerDrain},
 		}, {
-			name:    "messages without a subscriber were not read back",
-			happens: func(w *world) { w.Run.Ledger.Unchecked = 50; w.Receiving = true },
-			want:    inconclusive, says: lines{notConsumed + longerDrain},
+			name: "messages without a subscriber were not read back",
+			happens: func(w *world) {
+				w.Run.Ledger.Unchecked = 50
+				w.Receiving = true
+			},
+			want: inconclusive, says: lines{notConsumed + longerDrain},
 		},
 		{name: "a run without consumers reads back", workload: noConsumers, want: pass, says: lines{"proven lost == 0"}},
 		{
@@ -162,8 +222,11 @@ func TestLoss(t *testing.T) {
 			want:    fail, says: lines{isLost},
 		}, {
 			name: "a run without consumers may not read", workload: noConsumers,
-			happens: func(w *world) { w.CannotRead = true; w.Run.Ledger.Unchecked = 2000 },
-			want:    pass, says: lines{"for sends only"}, omits: "lost == 0",
+			happens: func(w *world) {
+				w.CannotRead = true
+				w.Run.Ledger.Unchecked = 2000
+			},
+			want: pass, says: lines{"for sends only"}, omits: "lost == 0",
 		},
 	})
 }
@@ -188,9 +251,12 @@ func TestOtherAnomalies(t *testing.T) {
 			name: "messages overtake each other in both an orderly and a concurrent group",
 			workload: "producers: {shop: {keys: {kind: uniform, count: 10}, ordered: true}}\nconsumers: {billing: {mode: orderly}, audit: }\n" +
 				"thresholds: [billing.outOfOrder == 0, audit.outOfOrder == 0]",
-			happens: func(w *world) { w.group("billing").OutOfOrder = 1; w.group("audit").OutOfOrder = 2 },
-			want:    fail,
-			says:    lines{"refuted billing.outOfOrder == 0: 1. Blame the target", "refuted audit.outOfOrder == 0: 2. Blame the client"},
+			happens: func(w *world) {
+				w.group("billing").OutOfOrder = 1
+				w.group("audit").OutOfOrder = 2
+			},
+			want: fail,
+			says: lines{"refuted billing.outOfOrder == 0: 1. Blame the target", "refuted audit.outOfOrder == 0: 2. Blame the client"},
 		}, {
 			name: "messages overtake each other only in the concurrent group",
 			workload: "producers: {shop: {keys: uniform, ordered: true}}\nconsumers: {billing: {mode: orderly}, audit: }\n" +
@@ -212,12 +278,18 @@ func TestOtherAnomalies(t *testing.T) {
 		},
 		{
 			name: "the client resends messages", workload: "thresholds: [resent == 0, copies == 0]",
-			happens: func(w *world) { w.Run.Ledger.Resent = 3; w.group("billing").Copies = 2 },
-			want:    fail, says: lines{"refuted resent == 0: 3. Blame the client", "refuted copies == 0: 2. Blame the client"},
+			happens: func(w *world) {
+				w.Run.Ledger.Resent = 3
+				w.group("billing").Copies = 2
+			},
+			want: fail, says: lines{"refuted resent == 0: 3. Blame the client", "refuted copies == 0: 2. Blame the client"},
 		}, {
 			name: "a rewind is replayed", workload: withRewind + "thresholds: [notReplayed == 0]",
-			happens: func(w *world) { w.group("billing").Replayed = 400; w.Run.Events = []results.Event{{Group: "billing"}} },
-			want:    pass, says: lines{"proven events.failed == 0: 0."},
+			happens: func(w *world) {
+				w.group("billing").Replayed = 400
+				w.Run.Events = []results.Event{{Group: "billing"}}
+			},
+			want: pass, says: lines{"proven events.failed == 0: 0."},
 		}, {
 			name: "the run ends during the replay", workload: withRewind + "thresholds: [notReplayed == 0]",
 			happens: func(w *world) { w.group("billing").NotReached = 40 },
@@ -235,8 +307,11 @@ func TestOtherAnomalies(t *testing.T) {
 		}, {
 			name:     "the delay table is unknown",
 			workload: withDelay + "thresholds: [early == 0, delivery.p99 <= 1s per 5s, delivery.count > 0, send.p99 <= 1s]",
-			happens:  func(w *world) { w.delayed = true; w.Run.Profile.Unknown.DelayLevels = true },
-			want:     inconclusive,
+			happens: func(w *world) {
+				w.delayed = true
+				w.Run.Profile.Unknown.DelayLevels = true
+			},
+			want: inconclusive,
 			says: lines{
 				"unknown early == 0…give the table", "unknown delivery.p99…give the table", "delays were not checked",
 			},

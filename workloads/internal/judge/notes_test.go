@@ -59,9 +59,12 @@ func TestNotes(t *testing.T) {
 			want:    pass, says: lines{closedLoop, "phase load reached its duration after 1000 of 2000 messages"},
 		}, {
 			name: "a phase has sent its messages before an event", workload: byCount,
-			happens: func(w *world) { w.perSecond = 200; w.Plan.Phases[0].Duration = seconds(5) },
-			want:    pass,
-			says:    lines{closedLoop, "phase load had sent its messages after 5s, so 1 of its events did not happen"},
+			happens: func(w *world) {
+				w.perSecond = 200
+				w.Plan.Phases[0].Duration = seconds(5)
+			},
+			want: pass,
+			says: lines{closedLoop, "phase load had sent its messages after 5s, so 1 of its events did not happen"},
 		}, {
 			name: "the user stops a phase with a number of messages", workload: byCount,
 			happens: func(w *world) { w.stopAt = 3 },
@@ -84,17 +87,26 @@ func TestNotesOnClientErrors(t *testing.T) {
 		{name: "the client retries sends", happens: failing(driver.OpRetriedSend, 3, 4, false), want: pass, says: lines{noted}},
 		{name: "sends fail in the client", happens: failing(driver.OpSend, 3, 4, false), want: pass, says: lines{noted}},
 		{
-			name:    "requests are rejected from the start, before a fault",
-			happens: func(w *world) { killA(w, 5, 6); failing(driver.OpCommit, 0, 4, true)(w) },
-			want:    pass, says: lines{noted},
+			name: "requests are rejected from the start, before a fault",
+			happens: func(w *world) {
+				killA(w, 5, 6)
+				failing(driver.OpCommit, 0, 4, true)(w)
+			},
+			want: pass, says: lines{noted},
 		}, {
-			name:    "requests fail until the end, and a node has died",
-			happens: func(w *world) { w.End.Down = []string{brokerA}; failing(driver.OpPull, 3, 10, false)(w) },
-			want:    fail, says: lines{brokerAIsDown, noted},
+			name: "requests fail until the end, and a node has died",
+			happens: func(w *world) {
+				w.End.Down = []string{brokerA}
+				failing(driver.OpPull, 3, 10, false)(w)
+			},
+			want: fail, says: lines{brokerAIsDown, noted},
 		}, {
-			name:    "requests have failed long before messages were left",
-			happens: func(w *world) { leave50(w); failing(driver.OpPull, 1, 4, false)(w) },
-			want:    inconclusive, says: lines{notConsumed + longerDrain},
+			name: "requests have failed long before messages were left",
+			happens: func(w *world) {
+				leave50(w)
+				failing(driver.OpPull, 1, 4, false)(w)
+			},
+			want: inconclusive, says: lines{notConsumed + longerDrain},
 		},
 	})
 }

@@ -15,20 +15,35 @@ func TestIncompleteRun(t *testing.T) {
 		{
 			name:     "the rest of the run might have met the thresholds",
 			workload: twoPhases + "thresholds: [send.p50 <= 5ms, acked == 2000, acked > 600, rush.send.p99 <= 5ms]",
-			happens:  func(w *world) { w.stopAt = 3; w.slowTarget(0, 3, 20*ms); w.staysDown(brokerA, theEnd) },
-			want:     incomplete, says: lines{interrupted}, omits: "has unrecovered",
+			happens: func(w *world) {
+				w.stopAt = 3
+				w.slowTarget(0, 3, 20*ms)
+				w.staysDown(brokerA, theEnd)
+			},
+			want: incomplete, says: lines{interrupted}, omits: "has unrecovered",
 		}, {
-			name:    "a broker is down when the user stops the run",
-			happens: func(w *world) { w.stopAt = 5; w.staysDown(brokerA, 3); w.outage(results.Producers, brokerA, 3, theEnd) },
-			want:    incomplete, says: lines{interrupted},
+			name: "a broker is down when the user stops the run",
+			happens: func(w *world) {
+				w.stopAt = 5
+				w.staysDown(brokerA, 3)
+				w.outage(results.Producers, brokerA, 3, theEnd)
+			},
+			want: incomplete, says: lines{interrupted},
 		}, {
-			name:    "messages were lost, and a node has died",
-			happens: func(w *world) { w.stopAt = 3; lose50(w); w.End.Down = []string{brokerA} },
-			want:    fail, says: lines{interrupted, isLost, brokerAIsDown},
+			name: "messages were lost, and a node has died",
+			happens: func(w *world) {
+				w.stopAt = 3
+				lose50(w)
+				w.End.Down = []string{brokerA}
+			},
+			want: fail, says: lines{interrupted, isLost, brokerAIsDown},
 		}, {
-			name:    "the results of a disturbed run cannot be saved",
-			happens: func(w *world) { w.Failures = []i18n.Message{i18n.Plain("disk full")}; pauseForGC(w) },
-			want:    incomplete, says: lines{"disk full", wasPaused}, omits: "proven",
+			name: "the results of a disturbed run cannot be saved",
+			happens: func(w *world) {
+				w.Failures = []i18n.Message{i18n.Plain("disk full")}
+				pauseForGC(w)
+			},
+			want: incomplete, says: lines{"disk full", wasPaused}, omits: "proven",
 		},
 	})
 }
@@ -60,13 +75,19 @@ func TestAbortAfter(t *testing.T) {
 			happens: func(w *world) { w.reject("", 2, 5, 100) },
 			want:    fail, says: lines{tooManyErrors},
 		}, {
-			name:    "most sends fail in two seconds that are far apart",
-			happens: func(w *world) { w.reject("", 2, 3, 60); w.reject("", 6, 7, 60) },
-			want:    fail, says: lines{tooManyErrors},
+			name: "most sends fail in two seconds that are far apart",
+			happens: func(w *world) {
+				w.reject("", 2, 3, 60)
+				w.reject("", 6, 7, 60)
+			},
+			want: fail, says: lines{tooManyErrors},
 		}, {
-			name:    "a frozen broker lets sends time out in waves",
-			happens: func(w *world) { w.timeOut("", 1, theEnd, 100); w.silence("", 2, 8) },
-			want:    fail, says: lines{stopped, "stopped after 9s"},
+			name: "a frozen broker lets sends time out in waves",
+			happens: func(w *world) {
+				w.timeOut("", 1, theEnd, 100)
+				w.silence("", 2, 8)
+			},
+			want: fail, says: lines{stopped, "stopped after 9s"},
 		}, {
 			name: "few sends succeed for five seconds between two bursts of errors",
 			happens: func(w *world) {
@@ -76,17 +97,23 @@ func TestAbortAfter(t *testing.T) {
 			},
 			want: fail, says: lines{tooManyErrors},
 		}, {
-			name:    "a planned fault explains the errors",
-			happens: func(w *world) { w.fault(noBroker, 2, 8); w.reject("", 2, 8, 100) },
-			want:    pass,
+			name: "a planned fault explains the errors",
+			happens: func(w *world) {
+				w.fault(noBroker, 2, 8)
+				w.reject("", 2, 8, 100)
+			},
+			want: pass,
 		}, {
 			name:    "the generator drops most messages",
 			happens: func(w *world) { w.dropLate(2, theEnd, 60) },
 			want:    invalid, says: lines{droppedLate},
 		}, {
-			name:    "the generator runs out of files",
-			happens: func(w *world) { runOutOfFiles(w); w.reject("", 2, theEnd, 100) },
-			want:    incomplete, says: lines{stopped + "…Blame the generator", "stopped after 6s", outOfFiles},
+			name: "the generator runs out of files",
+			happens: func(w *world) {
+				runOutOfFiles(w)
+				w.reject("", 2, theEnd, 100)
+			},
+			want: incomplete, says: lines{stopped + "…Blame the generator", "stopped after 6s", outOfFiles},
 		},
 	}
 	for i, s := range stories {
@@ -191,8 +218,11 @@ func TestDisplayOfARunInProgress(t *testing.T) {
 				"send.rate >= 300/s,\n" +
 				"  send.count >= 1000, send.count >= 100, send.count <= 100, send.serviceTime.p99 <= 5ms, " +
 				"receive.errorRate <= 1%]",
-			happens: func(w *world) { w.stopAt = 3; w.slowTarget(1, 2, 20*ms) },
-			want:    incomplete, omits: "so far … send.count > 0",
+			happens: func(w *world) {
+				w.stopAt = 3
+				w.slowTarget(1, 2, 20*ms)
+			},
+			want: incomplete, omits: "so far … send.count > 0",
 			says: lines{
 				interrupted,
 				"so far refuted send.p99 <= 5ms: 20.0 ms.", "so far refuted send.p99 <= 5ms per 1s: 20.0 ms in the 1s until 2s.",
@@ -204,8 +234,11 @@ func TestDisplayOfARunInProgress(t *testing.T) {
 		}, {
 			name:     "counts",
 			workload: "thresholds: [duplicated == 0, billing.duplicated == 0, acked >= 100, lost <= 0, send.p99 <= 1s]",
-			happens:  func(w *world) { w.stopAt = 3; w.silence("", 0, theEnd) },
-			want:     incomplete,
+			happens: func(w *world) {
+				w.stopAt = 3
+				w.silence("", 0, theEnd)
+			},
+			want: incomplete,
 			says: lines{
 				interrupted,
 				"so far refuted duplicated == 0: 2.", "so far unknown billing.duplicated == 0: at the end.",

@@ -87,37 +87,60 @@ func TestErrors(t *testing.T) {
 func TestPlannedFaults(t *testing.T) {
 	tell(t, []story{
 		{
-			name:    "the broker recovers two seconds after its fault",
-			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, 6, 100) },
-			want:    pass, says: lines{"proven send.errorRate <= 1%…not counting the errors during faults (400)"},
+			name: "the broker recovers two seconds after its fault",
+			happens: func(w *world) {
+				killA(w, 2, 4)
+				w.reject(brokerA, 4, 6, 100)
+			},
+			want: pass, says: lines{"proven send.errorRate <= 1%…not counting the errors during faults (400)"},
 		}, {
 			name: "the user's own threshold counts the errors of a fault", workload: "thresholds: [send.errorRate <= 5%]",
 			happens: func(w *world) { killA(w, 2, 4) },
 			want:    fail, says: lines{"refuted send.errorRate <= 5%: 10…target"},
 		}, {
-			name:    "the broker never recovers, and further faults overlap",
-			happens: func(w *world) { killA(w, 1, 4); killA(w, 3, 7); w.fault(noBroker, 6, 9); w.staysDown(brokerA, 1) },
-			want:    fail, says: lines{brokerAIsDown, tooManyErrors},
+			name: "the broker never recovers, and further faults overlap",
+			happens: func(w *world) {
+				killA(w, 1, 4)
+				killA(w, 3, 7)
+				w.fault(noBroker, 6, 9)
+				w.staysDown(brokerA, 1)
+			},
+			want: fail, says: lines{brokerAIsDown, tooManyErrors},
 		}, {
-			name:    "the other broker has errors during the fault",
-			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerB, 2, 4, 50) },
-			want:    fail, says: lines{tooManyErrors},
+			name: "the other broker has errors during the fault",
+			happens: func(w *world) {
+				killA(w, 2, 4)
+				w.reject(brokerB, 2, 4, 50)
+			},
+			want: fail, says: lines{tooManyErrors},
 		}, {
-			name:    "a fault of the name server may affect any broker",
-			happens: func(w *world) { w.fault(noBroker, 2, 4); w.reject("", 2, 4, 50) },
-			want:    pass,
+			name: "a fault of the name server may affect any broker",
+			happens: func(w *world) {
+				w.fault(noBroker, 2, 4)
+				w.reject("", 2, 4, 50)
+			},
+			want: pass,
 		}, {
-			name:    "there are errors before the fault",
-			happens: func(w *world) { w.reject(brokerA, 1, 2, 50); killA(w, 2, 4) },
-			want:    fail, says: lines{tooManyErrors},
+			name: "there are errors before the fault",
+			happens: func(w *world) {
+				w.reject(brokerA, 1, 2, 50)
+				killA(w, 2, 4)
+			},
+			want: fail, says: lines{tooManyErrors},
 		}, {
-			name:    "there are errors after the recovery",
-			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 5, 6, 50) },
-			want:    fail, says: lines{tooManyErrors},
+			name: "there are errors after the recovery",
+			happens: func(w *world) {
+				killA(w, 2, 4)
+				w.reject(brokerA, 5, 6, 50)
+			},
+			want: fail, says: lines{tooManyErrors},
 		}, {
-			name:    "there are errors long after a fault that caused none",
-			happens: func(w *world) { w.fault(brokerA, 2, 4); w.reject(brokerA, 7, 8, 50) },
-			want:    fail, says: lines{tooManyErrors},
+			name: "there are errors long after a fault that caused none",
+			happens: func(w *world) {
+				w.fault(brokerA, 2, 4)
+				w.reject(brokerA, 7, 8, 50)
+			},
+			want: fail, says: lines{tooManyErrors},
 		}, {
 			name: "a few sends succeed after a fault that caused no error, and then there are errors",
 			happens: func(w *world) {
@@ -128,41 +151,70 @@ func TestPlannedFaults(t *testing.T) {
 			},
 			want: fail, says: lines{tooManyErrors},
 		}, {
-			name:    "the load ends with sends from the time of the fault that time out",
-			happens: func(w *world) { w.fault(brokerA, 6, 8); w.timeOut(brokerA, 8, theEnd, 50) },
-			want:    pass,
+			name: "the load ends with sends from the time of the fault that time out",
+			happens: func(w *world) {
+				w.fault(brokerA, 6, 8)
+				w.timeOut(brokerA, 8, theEnd, 50)
+			},
+			want: pass,
 		}, {
-			name:    "the errors of a fault begin only when it is over",
-			happens: func(w *world) { w.fault(brokerA, 2, 4); w.reject(brokerA, 4, 6, 100) },
-			want:    pass,
+			name: "the errors of a fault begin only when it is over",
+			happens: func(w *world) {
+				w.fault(brokerA, 2, 4)
+				w.reject(brokerA, 4, 6, 100)
+			},
+			want: pass,
 		}, {
-			name:    "a few successes are no recovery",
-			happens: func(w *world) { w.perSecond = 10; killA(w, 2, 4); w.reject(brokerA, 5, 7, 100) },
-			want:    pass,
+			name: "a few successes are no recovery",
+			happens: func(w *world) {
+				w.perSecond = 10
+				killA(w, 2, 4)
+				w.reject(brokerA, 5, 7, 100)
+			},
+			want: pass,
 		}, {
-			name:    "sends from the time of the fault time out after the recovery",
-			happens: func(w *world) { killA(w, 2, 4); w.timeOut(brokerA, 6, 7, 50) },
-			want:    pass,
+			name: "sends from the time of the fault time out after the recovery",
+			happens: func(w *world) {
+				killA(w, 2, 4)
+				w.timeOut(brokerA, 6, 7, 50)
+			},
+			want: pass,
 		}, {
-			name:    "sends time out later than the fault can explain",
-			happens: func(w *world) { killA(w, 2, 4); w.timeOut(brokerA, 8, 9, 50) },
-			want:    fail, says: lines{tooManyErrors},
+			name: "sends time out later than the fault can explain",
+			happens: func(w *world) {
+				killA(w, 2, 4)
+				w.timeOut(brokerA, 8, 9, 50)
+			},
+			want: fail, says: lines{tooManyErrors},
 		}, {
-			name:    "the client cannot name the broker of the errors during the fault",
-			happens: func(w *world) { w.fault(brokerA, 2, 4); failWithoutBroker(w, 2, 5) },
-			want:    pass,
+			name: "the client cannot name the broker of the errors during the fault",
+			happens: func(w *world) {
+				w.fault(brokerA, 2, 4)
+				failWithoutBroker(w, 2, 5)
+			},
+			want: pass,
 		}, {
-			name:    "errors without a broker come back after the recovery",
-			happens: func(w *world) { w.fault(brokerA, 2, 4); failWithoutBroker(w, 2, 4); failWithoutBroker(w, 7, 8) },
-			want:    fail, says: lines{tooManyErrors},
+			name: "errors without a broker come back after the recovery",
+			happens: func(w *world) {
+				w.fault(brokerA, 2, 4)
+				failWithoutBroker(w, 2, 4)
+				failWithoutBroker(w, 7, 8)
+			},
+			want: fail, says: lines{tooManyErrors},
 		}, {
-			name:    "the plan leaves the broker down",
-			happens: func(w *world) { w.fault(brokerA, 5, theEnd); w.staysDown(brokerA, 5) },
-			want:    pass,
+			name: "the plan leaves the broker down",
+			happens: func(w *world) {
+				w.fault(brokerA, 5, theEnd)
+				w.staysDown(brokerA, 5)
+			},
+			want: pass,
 		}, {
-			name:    "the client keeps a stale route, but a new producer is served",
-			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, theEnd, 100) },
-			want:    inconclusive, says: lines{needsLongerLoad, "proven outage.unrecovered == 0"},
+			name: "the client keeps a stale route, but a new producer is served",
+			happens: func(w *world) {
+				killA(w, 2, 4)
+				w.reject(brokerA, 4, theEnd, 100)
+			},
+			want: inconclusive, says: lines{needsLongerLoad, "proven outage.unrecovered == 0"},
 		}, {
 			name: "a new producer is served by all but the broker that the plan leaves down",
 			happens: func(w *world) {
@@ -173,9 +225,12 @@ func TestPlannedFaults(t *testing.T) {
 			},
 			want: inconclusive, says: lines{needsLongerLoad},
 		}, {
-			name:    "errors go on after the fault, but a new producer has none",
-			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, theEnd, 30) },
-			want:    inconclusive, says: lines{needsLongerLoad},
+			name: "errors go on after the fault, but a new producer has none",
+			happens: func(w *world) {
+				killA(w, 2, 4)
+				w.reject(brokerA, 4, theEnd, 30)
+			},
+			want: inconclusive, says: lines{needsLongerLoad},
 		}, {
 			name: "errors go on after the fault, for a new producer too",
 			happens: func(w *world) {
@@ -185,9 +240,13 @@ func TestPlannedFaults(t *testing.T) {
 			},
 			want: fail, says: lines{tooManyErrors},
 		}, {
-			name:    "errors go on after the fault, and the run may not probe",
-			happens: func(w *world) { killA(w, 2, 4); w.reject(brokerA, 4, theEnd, 30); w.probe = nil },
-			want:    fail, says: lines{tooManyErrors, brokerAUnseen},
+			name: "errors go on after the fault, and the run may not probe",
+			happens: func(w *world) {
+				killA(w, 2, 4)
+				w.reject(brokerA, 4, theEnd, 30)
+				w.probe = nil
+			},
+			want: fail, says: lines{tooManyErrors, brokerAUnseen},
 		}, {
 			name: "the fault could not be injected",
 			happens: func(w *world) {
@@ -223,8 +282,11 @@ func TestDrills(t *testing.T) {
 		{name: "the same outage in another run", happens: outage, want: fail, says: lines{tooManyErrors}},
 		{
 			name: "an outage for consumers excuses no send", workload: "drill: true",
-			happens: func(w *world) { w.outage(results.Consumers, brokerA, 2, 4); w.reject(brokerA, 2, 4, 50) },
-			want:    fail, says: lines{tooManyErrors},
+			happens: func(w *world) {
+				w.outage(results.Consumers, brokerA, 2, 4)
+				w.reject(brokerA, 2, 4, 50)
+			},
+			want: fail, says: lines{tooManyErrors},
 		}, {
 			name: "a stall ends within an interval, whose errors may all be the stall's", workload: "drill: true",
 			happens: func(w *world) {
@@ -236,8 +298,11 @@ func TestDrills(t *testing.T) {
 			want: pass,
 		}, {
 			name: "there are errors long after a stall that caused none", workload: "drill: true",
-			happens: func(w *world) { w.outage(results.Producers, brokerA, 2, 4); w.reject(brokerA, 7, 8, 50) },
-			want:    fail, says: lines{tooManyErrors},
+			happens: func(w *world) {
+				w.outage(results.Producers, brokerA, 2, 4)
+				w.reject(brokerA, 7, 8, 50)
+			},
+			want: fail, says: lines{tooManyErrors},
 		}, {
 			name: "the outage never ends", workload: "drill: true",
 			happens: func(w *world) {
@@ -332,9 +397,12 @@ func TestServingAtTheEnd(t *testing.T) {
 			},
 			want: inconclusive, says: lines{"unknown outage.unrecovered == 0: not known whether broker-a…broker-b served"},
 		}, {
-			name:    "the broker leaves the route, and the run may not probe",
-			happens: func(w *world) { w.End.Unrouted = []string{brokerA}; w.probe = nil },
-			want:    inconclusive, says: lines{brokerAUnseen},
+			name: "the broker leaves the route, and the run may not probe",
+			happens: func(w *world) {
+				w.End.Unrouted = []string{brokerA}
+				w.probe = nil
+			},
+			want: inconclusive, says: lines{brokerAUnseen},
 		}, {
 			name:    "the probe does not reach a broker that has served the load",
 			happens: func(w *world) { delete(w.probe, brokerA) },
@@ -347,9 +415,13 @@ func TestServingAtTheEnd(t *testing.T) {
 			},
 			want: fail, says: lines{brokerAIsDown},
 		}, {
-			name:    "a fault of the other broker comes after the last send, and the run may not probe",
-			happens: func(w *world) { w.silence(brokerA, 3, theEnd); w.fault(brokerB, 5, 6); w.probe = nil },
-			want:    pass,
+			name: "a fault of the other broker comes after the last send, and the run may not probe",
+			happens: func(w *world) {
+				w.silence(brokerA, 3, theEnd)
+				w.fault(brokerB, 5, 6)
+				w.probe = nil
+			},
+			want: pass,
 		}, {
 			name: "the driver names no broker, the last send fails, and the run may not probe",
 			happens: func(w *world) {
@@ -363,9 +435,12 @@ func TestServingAtTheEnd(t *testing.T) {
 			happens: func(w *world) { leaveNameServerDown(w) },
 			want:    pass,
 		}, {
-			name:    "the plan leaves the name server down, and a broker has had no send since",
-			happens: func(w *world) { leaveNameServerDown(w); w.silence(brokerA, 5, theEnd) },
-			want:    inconclusive, says: lines{brokerAMayBeDown},
+			name: "the plan leaves the name server down, and a broker has had no send since",
+			happens: func(w *world) {
+				leaveNameServerDown(w)
+				w.silence(brokerA, 5, theEnd)
+			},
+			want: inconclusive, says: lines{brokerAMayBeDown},
 		}, {
 			name: "the plan leaves a broker down, and the driver names none",
 			happens: func(w *world) {
@@ -377,30 +452,51 @@ func TestServingAtTheEnd(t *testing.T) {
 			want: pass,
 		}, {
 			name: "one-way sends show nothing, and the run may not probe", workload: "producers: {shop: {oneWay: true}}",
-			happens: func(w *world) { w.oneWay = true; w.probe = nil; w.backlog = 100 },
-			want:    inconclusive,
-			says:    lines{"unknown outage.unrecovered == 0…Advice: add a producer group that waits", "sent one-way"},
+			happens: func(w *world) {
+				w.oneWay = true
+				w.probe = nil
+				w.backlog = 100
+			},
+			want: inconclusive,
+			says: lines{"unknown outage.unrecovered == 0…Advice: add a producer group that waits", "sent one-way"},
 		}, {
-			name:    "the last send succeeds among many that fail, and the run may not probe",
-			happens: func(w *world) { w.reject(brokerA, 9, theEnd, 10); w.probe = nil },
-			want:    inconclusive, says: lines{brokerAUnseen},
+			name: "the last send succeeds among many that fail, and the run may not probe",
+			happens: func(w *world) {
+				w.reject(brokerA, 9, theEnd, 10)
+				w.probe = nil
+			},
+			want: inconclusive, says: lines{brokerAUnseen},
 		}, {
-			name:    "there were errors long before the end, and the run may not probe",
-			happens: func(w *world) { w.reject(brokerA, 2, 3, 15); w.probe = nil },
-			want:    pass,
+			name: "there were errors long before the end, and the run may not probe",
+			happens: func(w *world) {
+				w.reject(brokerA, 2, 3, 15)
+				w.probe = nil
+			},
+			want: pass,
 		}, {
-			name:    "the last send fails after many that succeed, and the run may not probe",
-			happens: func(w *world) { w.perSecond = 1000; lastSendFails(w); w.probe = nil },
-			want:    inconclusive, says: lines{brokerAUnseen},
+			name: "the last send fails after many that succeed, and the run may not probe",
+			happens: func(w *world) {
+				w.perSecond = 1000
+				lastSendFails(w)
+				w.probe = nil
+			},
+			want: inconclusive, says: lines{brokerAUnseen},
 		}, {
-			name:    "the broker has had no send since its fault, and the run may not probe",
-			happens: func(w *world) { w.fault(brokerA, 2, 4); w.silence(brokerA, 3, theEnd); w.probe = nil },
-			want:    inconclusive, says: lines{brokerAUnseen},
+			name: "the broker has had no send since its fault, and the run may not probe",
+			happens: func(w *world) {
+				w.fault(brokerA, 2, 4)
+				w.silence(brokerA, 3, theEnd)
+				w.probe = nil
+			},
+			want: inconclusive, says: lines{brokerAUnseen},
 		},
 		{
-			name:    "the broker fails in the last moment",
-			happens: func(w *world) { lastSendFails(w); w.staysDown(brokerA, 9) },
-			want:    fail, says: lines{brokerAIsDown},
+			name: "the broker fails in the last moment",
+			happens: func(w *world) {
+				lastSendFails(w)
+				w.staysDown(brokerA, 9)
+			},
+			want: fail, says: lines{brokerAIsDown},
 		}, {
 			name: "the last send fails, the run may not probe, and no lasting outage is this broker's for producers",
 			happens: func(w *world) {
@@ -412,29 +508,50 @@ func TestServingAtTheEnd(t *testing.T) {
 			},
 			want: inconclusive, says: lines{brokerAUnseen}, omits: "has unrecovered",
 		}, {
-			name:    "one node has died, and another is in doubt",
-			happens: func(w *world) { lastSendFails(w); w.probe = nil; w.End.Down = []string{"namesrv-1"} },
-			want:    fail, says: lines{"namesrv-1 did not serve at the end. Blame the target", "has unrecovered [namesrv-1]"},
+			name: "one node has died, and another is in doubt",
+			happens: func(w *world) {
+				lastSendFails(w)
+				w.probe = nil
+				w.End.Down = []string{"namesrv-1"}
+			},
+			want: fail, says: lines{"namesrv-1 did not serve at the end. Blame the target", "has unrecovered [namesrv-1]"},
 		}, {
-			name:    "the broker gets no send after its fault",
-			happens: func(w *world) { w.fault(brokerA, 2, 4); w.silence(brokerA, 2, theEnd); w.staysDown(brokerA, 2) },
-			want:    fail, says: lines{brokerAIsDown},
+			name: "the broker gets no send after its fault",
+			happens: func(w *world) {
+				w.fault(brokerA, 2, 4)
+				w.silence(brokerA, 2, theEnd)
+				w.staysDown(brokerA, 2)
+			},
+			want: fail, says: lines{brokerAIsDown},
 		}, {
-			name:    "a fault that lasts casts no doubt on the other broker",
-			happens: func(w *world) { w.fault(brokerB, 2, theEnd); w.probe = nil },
-			want:    pass,
+			name: "a fault that lasts casts no doubt on the other broker",
+			happens: func(w *world) {
+				w.fault(brokerB, 2, theEnd)
+				w.probe = nil
+			},
+			want: pass,
 		}, {
-			name:    "the broker leaves the route without an error",
-			happens: func(w *world) { w.End.Unrouted = []string{brokerA}; delete(w.probe, brokerA) },
-			want:    fail, says: lines{brokerAIsDown},
+			name: "the broker leaves the route without an error",
+			happens: func(w *world) {
+				w.End.Unrouted = []string{brokerA}
+				delete(w.probe, brokerA)
+			},
+			want: fail, says: lines{brokerAIsDown},
 		}, {
-			name:    "a broker stops responding during the drain, and the probe does not reach one",
-			happens: func(w *world) { w.End.Unreachable = true; delete(w.probe, brokerA) },
-			want:    inconclusive, says: lines{brokerAUnseen},
+			name: "a broker stops responding during the drain, and the probe does not reach one",
+			happens: func(w *world) {
+				w.End.Unreachable = true
+				delete(w.probe, brokerA)
+			},
+			want: inconclusive, says: lines{brokerAUnseen},
 		}, {
-			name:    "the driver names no broker, and the target stays down",
-			happens: func(w *world) { w.brokers = []string{noBroker}; clear(w.probe); w.staysDown(noBroker, 5) },
-			want:    fail, says: lines{targetIsDown, tooManyErrors},
+			name: "the driver names no broker, and the target stays down",
+			happens: func(w *world) {
+				w.brokers = []string{noBroker}
+				clear(w.probe)
+				w.staysDown(noBroker, 5)
+			},
+			want: fail, says: lines{targetIsDown, tooManyErrors},
 		}, {
 			name: "the driver names the broker only of a send that succeeds",
 			happens: func(w *world) {
@@ -443,9 +560,12 @@ func TestServingAtTheEnd(t *testing.T) {
 			},
 			want: pass,
 		}, {
-			name:    "consumers wait until the end, and a new reader fails too",
-			happens: func(w *world) { w.outage(results.Consumers, brokerA, 5, theEnd); w.ReadBackErr = errors.New("timeout") },
-			want:    fail, says: lines{brokerAIsDown, "the check for missing messages failed: timeout"},
+			name: "consumers wait until the end, and a new reader fails too",
+			happens: func(w *world) {
+				w.outage(results.Consumers, brokerA, 5, theEnd)
+				w.ReadBackErr = errors.New("timeout")
+			},
+			want: fail, says: lines{brokerAIsDown, "the check for missing messages failed: timeout"},
 		}, {
 			name: "the read-back fails, but consumers wait only for the broker that the plan leaves down",
 			happens: func(w *world) {
@@ -458,8 +578,11 @@ func TestServingAtTheEnd(t *testing.T) {
 			want: pass, says: lines{"the check for missing messages failed"},
 		}, {
 			name: "consumers wait until the end of a run without producers", workload: consumerOnly,
-			happens: func(w *world) { w.backlog = 100; w.outage(results.Consumers, brokerA, 5, theEnd) },
-			want:    inconclusive, says: lines{brokerAUnseen, "100 of the 100 messages were not sent by rmqbench"},
+			happens: func(w *world) {
+				w.backlog = 100
+				w.outage(results.Consumers, brokerA, 5, theEnd)
+			},
+			want: inconclusive, says: lines{brokerAUnseen, "100 of the 100 messages were not sent by rmqbench"},
 		}, {
 			name:    "the target rejects the consumers until the end",
 			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpPull, 3, 10, true) },
@@ -480,9 +603,12 @@ func TestServingAtTheEnd(t *testing.T) {
 			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpPull, 9, 10, true) },
 			want:    pass, says: lines{pullErrors},
 		}, {
-			name:    "a restarted broker does not know the group yet",
-			happens: func(w *world) { killA(w, 3, 5); w.ClientErrors = failingRequests(driver.OpPull, 5, 10, true) },
-			want:    pass,
+			name: "a restarted broker does not know the group yet",
+			happens: func(w *world) {
+				killA(w, 3, 5)
+				w.ClientErrors = failingRequests(driver.OpPull, 5, 10, true)
+			},
+			want: pass,
 		}, {
 			name:    "acknowledgements come too late",
 			happens: func(w *world) { w.ClientErrors = failingRequests(driver.OpAck, 3, 10, true) },

@@ -99,7 +99,8 @@ func (l lines) has(pattern string) bool {
 func matches(line, pattern string) bool {
 	for part := range strings.SplitSeq(pattern, "…") {
 		var found bool
-		if _, line, found = strings.Cut(line, part); !found {
+		_, line, found = strings.Cut(line, part)
+		if !found {
 			return false
 		}
 	}

@@ -68,8 +68,11 @@ func TestThresholds(t *testing.T) {
 			want:     fail, says: lines{isLost, "refuted receive.p99…not received: 2.", "refuted receive.errorRate <= 1%: 2.5"},
 		}, {
 			name: "delayed messages never arrive", workload: withDelay + "thresholds: [delivery.errorRate <= 1%]",
-			happens: func(w *world) { w.delayed = true; lose50(w) },
-			want:    fail, says: lines{isLost, "refuted delivery.errorRate <= 1%: 2.5"},
+			happens: func(w *world) {
+				w.delayed = true
+				lose50(w)
+			},
+			want: fail, says: lines{isLost, "refuted delivery.errorRate <= 1%: 2.5"},
 		}, {
 			name: "there are too few samples for the percentile", workload: "thresholds: [send.p99.9 <= 1s]",
 			happens: func(w *world) { w.perSecond = 10 },
@@ -94,8 +97,11 @@ func TestThresholds(t *testing.T) {
 			},
 		}, {
 			name: "the deliveries that have a valid time are slow", workload: "thresholds: [receive.p99 <= 5ms]",
-			happens: func(w *world) { w.untimed = 200; w.slowTarget(0, theEnd, 20*ms) },
-			want:    fail, says: lines{"refuted receive.p99 <= 5ms: 20.0 ms"},
+			happens: func(w *world) {
+				w.untimed = 200
+				w.slowTarget(0, theEnd, 20*ms)
+			},
+			want: fail, says: lines{"refuted receive.p99 <= 5ms: 20.0 ms"},
 		}, {
 			name:     "the consumers have kept up, so there is no backlog",
 			workload: withDrain + "thresholds: [drain.catchUp <= 1s, drain.drainRate >= 1000/s]",
@@ -108,8 +114,11 @@ func TestThresholds(t *testing.T) {
 		}, {
 			name:     "the consumers have received nothing of their backlog",
 			workload: withDrain + "thresholds: [drain.catchUp <= 1s]",
-			happens:  func(w *world) { w.group("billing").Left = 2000; w.catchUp["drain"] = &results.CatchUp{Millis: -1} },
-			want:     fail, says: lines{"refuted drain.catchUp <= 1s: not within the phase", "unknown lost == 0"},
+			happens: func(w *world) {
+				w.group("billing").Left = 2000
+				w.catchUp["drain"] = &results.CatchUp{Millis: -1}
+			},
+			want: fail, says: lines{"refuted drain.catchUp <= 1s: not within the phase", "unknown lost == 0"},
 		}, {
 			name:     "the run is interrupted before the phase",
 			workload: withDrain + "thresholds: [drain.catchUp <= 1s]",
@@ -117,8 +126,11 @@ func TestThresholds(t *testing.T) {
 			want:     incomplete, says: lines{"interrupted", "unknown drain.catchUp <= 1s: not measured"},
 		}, {
 			name: "the service time leaves out the generator", workload: "thresholds: [send.serviceTime.max <= 2ms]",
-			happens: func(w *world) { w.lateGenerator(0, theEnd, 5*ms); w.dropLate(0, 1, 1) },
-			want:    pass,
+			happens: func(w *world) {
+				w.lateGenerator(0, theEnd, 5*ms)
+				w.dropLate(0, 1, 1)
+			},
+			want: pass,
 		}, {
 			name:     "the run has not measured a metric",
 			workload: "thresholds: [nodes.cpuPerMessage <= 1ms]",
@@ -146,8 +158,11 @@ func TestWindows(t *testing.T) {
 		{name: "every window is fast", workload: perSecond, want: pass},
 		{
 			name: "two windows are slow", workload: perSecond,
-			happens: func(w *world) { w.slowTarget(3, 4, 30*ms); w.slowTarget(6, 7, 20*ms) },
-			want:    fail, says: lines{"refuted send.p90 <= 10ms per 1s: 30.0 ms in the 1s until 4s. Blame the target"},
+			happens: func(w *world) {
+				w.slowTarget(3, 4, 30*ms)
+				w.slowTarget(6, 7, 20*ms)
+			},
+			want: fail, says: lines{"refuted send.p90 <= 10ms per 1s: 30.0 ms in the 1s until 4s. Blame the target"},
 		}, {
 			name: "the worst window has the lowest rate", workload: "thresholds: [send.rate >= 100/s per 1s]",
 			want: pass, says: lines{"proven send.rate >= 100/s per 1s: 200"},
@@ -169,12 +184,18 @@ func TestWindows(t *testing.T) {
 			want:    pass,
 		}, {
 			name: "a window has few messages, which are slow", workload: perSecond,
-			happens: func(w *world) { w.change("", 3, 4, func(b *batch) { b.All = 2 }); w.slowTarget(3, 4, 30*ms) },
-			want:    inconclusive, says: lines{"too few samples: 1. Advice: use longer windows"},
+			happens: func(w *world) {
+				w.change("", 3, 4, func(b *batch) { b.All = 2 })
+				w.slowTarget(3, 4, 30*ms)
+			},
+			want: inconclusive, says: lines{"too few samples: 1. Advice: use longer windows"},
 		}, {
 			name: "a sparse window does not hide a slow one", workload: perSecond,
-			happens: func(w *world) { w.change("", 3, 4, func(b *batch) { b.All = 2 }); w.slowTarget(3, 5, 30*ms) },
-			want:    fail, says: lines{"refuted send.p90…until 5s. Blame the target"},
+			happens: func(w *world) {
+				w.change("", 3, 4, func(b *batch) { b.All = 2 })
+				w.slowTarget(3, 5, 30*ms)
+			},
+			want: fail, says: lines{"refuted send.p90…until 5s. Blame the target"},
 		},
 	})
 }
@@ -275,8 +296,12 @@ func TestBlame(t *testing.T) {
 			want:    fail, says: lines{"refuted rush.drainRate >= 400/s: 50…Blame the target"},
 		}, {
 			name: "the driver does not show the backlog", workload: consumerOnly + "thresholds: [drain.catchUp <= 1s]",
-			happens: func(w *world) { w.backlog = 100; w.Run.Ledger.Identified = 100; w.Run.Profile.Unknown.Backlog = true },
-			want:    inconclusive,
+			happens: func(w *world) {
+				w.backlog = 100
+				w.Run.Ledger.Identified = 100
+				w.Run.Profile.Unknown.Backlog = true
+			},
+			want: inconclusive,
 			says: lines{
 				"proven receive.count > 0", "unknown drain.catchUp…Advice: add --namesrv",
 				"latencies count from the sender's clock", "the backlog and the time to drain it",

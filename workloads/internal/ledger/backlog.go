@@ -42,7 +42,8 @@ func (h *heldBack) countFrom(step int64) int64 {
 
 func (v *subscription) holdBack(seq int64, e *sendEntry) {
 	v.account.delays = v.account.delays || e.delayed
-	if v.subscriber.heldBack.add(e.dueStep, 1); !e.delayed { // the delivery of a half message does not carry its due time
+	v.subscriber.heldBack.add(e.dueStep, 1)
+	if !e.delayed { // the delivery of a half message does not carry its due time
 		v.undecided[seq] = e.dueStep
 	}
 }

@@ -87,7 +87,8 @@ func (s *streams) one() {
 		s.l.Journal.RecordSend(&s.m)
 		s.l.Journal.RecordResult(&s.m, &s.result, 0)
 	}
-	if s.next++; s.next%2000 == 0 { // a round at 100,000 messages a second
+	s.next++
+	if s.next%2000 == 0 { // a round at 100,000 messages a second
 		s.l.sync(nil)
 	}
 	q := s.turn / 32 * 7 % s.queues

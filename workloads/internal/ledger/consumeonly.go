@@ -154,7 +154,8 @@ func (s *sender) countGaps(consumedAll bool) (missing int64) {
 // messages in queue order.
 func (v *subscriber) countGaps() {
 	c := &v.consumption
-	if c.gaps = -1; c.unproven || c.identified == 0 || v.hasFilter() || v.filterUnknown || v.member == popMember && !v.consumedAll {
+	c.gaps = -1
+	if c.unproven || c.identified == 0 || v.hasFilter() || v.filterUnknown || v.member == popMember && !v.consumedAll {
 		return
 	}
 	c.gaps = 0

@@ -160,7 +160,8 @@ func (e *Entries) UnmarshalBinary(b []byte) error {
 	*e = Entries{}
 	e.reuse(decodedStripes)
 	r := &reader{b: b}
-	if e.code(r); r.err != nil {
+	e.code(r)
+	if r.err != nil {
 		return i18n.Errorf("read the ledger's journal: %w", r.err)
 	}
 	return nil
@@ -220,7 +221,8 @@ func (e *sendEntry) code(c coder, last *sendEntry) {
 		e.kind, e.count, e.subscriber = last.kind, last.count, last.subscriber
 		e.dueStep, e.delayed, e.phase = last.dueStep, last.delayed, last.phase
 	}
-	if e.sequence = c.relative(e.sequence, last.sequence); e.kind == kindAcked {
+	e.sequence = c.relative(e.sequence, last.sequence)
+	if e.kind == kindAcked {
 		e.at.code(c, &last.at)
 	} else {
 		e.at = noLocation

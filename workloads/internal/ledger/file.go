@@ -447,6 +447,9 @@ func (c *reader) page(s *SequenceSet, at int64) int64 {
 		words[w] = binary.LittleEndian.Uint64(c.b[8*w:])
 	}
 	c.b = c.b[pageSize/8:]
-	eachRun(&words, at, func(from, to int64) bool { s.AddRange(from, to); return true })
+	eachRun(&words, at, func(from, to int64) bool {
+		s.AddRange(from, to)
+		return true
+	})
 	return at + pageSize
 }

@@ -76,11 +76,13 @@ func (l *Ledger) Import(round []*Entries) error {
 		for _, name := range e.newBrokers {
 			g.brokers = append(g.brokers, internBroker(&l.brokers, name))
 		}
-		if g.reportedUntil = max(g.reportedUntil, e.at); e.final {
+		g.reportedUntil = max(g.reportedUntil, e.at)
+		if e.final {
 			g.reportedUntil = never
 		}
 	}
-	if l.applyRound(l.heldCount() > maxHeld); l.invalidEntry.Swap(false) {
+	l.applyRound(l.heldCount() > maxHeld)
+	if l.invalidEntry.Swap(false) {
 		return i18n.Errorf("read the ledger's journal: %w", errJournal)
 	}
 	return nil
@@ -122,12 +124,14 @@ func (l *Ledger) applyRound(flush bool) {
 			receipts += len(e.stripes[i].receipts)
 		}
 	}
-	if l.holdAfter = l.watermark; flush || len(l.generators) == 1 {
+	l.holdAfter = l.watermark
+	if flush || len(l.generators) == 1 {
 		l.holdAfter = never
 	}
 	l.nextStripe.Store(0)
 	workers := min(receipts/receiptsPerWorker, runtime.GOMAXPROCS(0), len(l.workers))
-	if l.concurrent = workers > 1; l.concurrent {
+	l.concurrent = workers > 1
+	if l.concurrent {
 		var wg sync.WaitGroup
 		for i := range workers {
 			wg.Go(l.workers[i].importStripes)
@@ -137,14 +141,16 @@ func (l *Ledger) applyRound(flush bool) {
 		l.workers[0].importStripes()
 	}
 	for g, e := range l.round {
-		if l.round[g] = nil; e != nil {
+		l.round[g] = nil
+		if e != nil {
 			e.recycle()
 		}
 	}
 	l.checkWaitingOrder(flush)
 	for i := 0; (l.abandoned || l.watermark == never) && i < len(l.accounts); i++ {
 		a := l.accounts[i]
-		if a.complete = !l.abandoned; l.senderOf(a).reportedUntil == never {
+		a.complete = !l.abandoned
+		if l.senderOf(a).reportedUntil == never {
 			l.giveUpResults(a)
 		}
 	}
@@ -259,7 +265,8 @@ func (w *worker) collectReceipts(generator, stripe int, all []receipt) {
 func (w *worker) addReceipt(e *receipt) {
 	w.order = append(w.order, timedReceipt{e.at, e})
 	v := w.subscriptionOf(int(e.producer), int(e.subscriber))
-	if w.needsSort = w.needsSort || w.consumesOnly(); w.needsSort || v == nil {
+	w.needsSort = w.needsSort || w.consumesOnly()
+	if w.needsSort || v == nil {
 		return
 	}
 	if v.marksIndex >= len(w.marks) || w.marks[v.marksIndex].of != v {

@@ -607,7 +607,8 @@ func TestHighRate(t *testing.T) {
 	f.skip = func(p int, seq int64) bool { return p == 3 && seq%1000 == 500 }
 	var before int64
 	for i := range intervals {
-		if f.importAll(f.interval(perInterval)); i == intervals/2 {
+		f.importAll(f.interval(perInterval))
+		if i == intervals/2 {
 			before = heapInUse()
 		}
 	}

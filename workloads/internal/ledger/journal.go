@@ -64,7 +64,8 @@ func NewJournal(c Config) *Journal {
 			if v.topic != c.Producers[i].Topic {
 				continue
 			}
-			if p.subscribers = append(p.subscribers, v); v.hasFilter() {
+			p.subscribers = append(p.subscribers, v)
+			if v.hasFilter() {
 				p.filtering = append(p.filtering, v)
 			}
 		}
@@ -140,7 +141,8 @@ func (j *Journal) RecordResult(m *driver.Message, r *driver.Result, heldUntil in
 			if v.hasFilter() && s.takeExclusion(v, m, i) || e.kind != kindAcked || v.filterUnknown {
 				continue
 			}
-			if expected++; j.config.OnExpected != nil {
+			expected++
+			if j.config.OnExpected != nil {
 				j.config.OnExpected(v.group, m.Phase, m.IsDelayed())
 			}
 		}
@@ -262,7 +264,8 @@ func (j *Journal) Take(now int64, final bool) *Entries {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	out := &Entries{at: now, final: final, generators: j.config.Generators, span: time.Duration(now - j.takenAt)}
-	if out.reuse(j.recycled); out.stripes == nil {
+	out.reuse(j.recycled)
+	if out.stripes == nil {
 		out.stripes = make([]stripe, len(j.stripes))
 	}
 	// Lock all stripes together, so that no queue appears to have skipped a message of another stripe.

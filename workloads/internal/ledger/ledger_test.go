@@ -45,7 +45,8 @@ func TestLedgerMemory(t *testing.T) {
 		m.Sequence = seq
 		l.Journal.RecordSend(m)
 		l.Journal.RecordResult(m, &driver.Result{Broker: "b", Offset: seq}, 0)
-		if late = append(late, seq); len(late) == window {
+		late = append(late, seq)
+		if len(late) == window {
 			rnd.Shuffle(window, func(i, j int) { late[i], late[j] = late[j], late[i] })
 			for _, s := range late {
 				receive(s)

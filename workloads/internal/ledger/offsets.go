@@ -204,7 +204,8 @@ func (l *Ledger) compareOffsets(v *subscription, seq int64, acked, received loca
 	if acked != received && a.wasResent(seq) { // the acknowledgement names only the copy of the last attempt
 		return
 	}
-	if a.offsetsCompared++; acked != received && a.mismatched.Add(seq) {
+	a.offsetsCompared++
+	if acked != received && a.mismatched.Add(seq) {
 		out := violation(results.KindOffsetMismatch, v.subscriber.name, l.observation(a.producer, seq, received))
 		out.Earlier = l.observation(a.producer, seq, acked)
 		l.addViolation(out)
@@ -281,7 +282,8 @@ func (q *queueState) inOrder(e *receipt) bool {
 // checkFetch checks the order in which a member fetched e. duplicate says that the offset of e was delivered before, and
 // that no event explains the repetition.
 func (l *Ledger) checkFetch(q *queueState, e *receipt, duplicate bool) {
-	if q.fetchOrderKnown = true; !e.flags.has(fetchIrregular) {
+	q.fetchOrderKnown = true
+	if !e.flags.has(fetchIrregular) {
 		return
 	}
 	if e.gap > 0 && l.subscribers[e.subscriber].contiguous {

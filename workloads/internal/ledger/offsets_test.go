@@ -140,8 +140,14 @@ func TestOffsetMismatchesAndConflicts(t *testing.T) {
 	checkOffsetCases(t, []offsetCase{
 		{name: "nothing", want: "- - - - -", history: func(offsetHistory) {}},
 		{name: "nothing received", want: "- 0 - - -", history: func(h offsetHistory) { h.ackAll(3) }},
-		{name: "no offset in the acknowledgement", want: "- 0 0 - -", history: func(h offsetHistory) { h.ack(0, -1); h.receiveAt(0, 7) }},
-		{name: "other offset", want: "1 0 0 - - offsetMismatches@7", history: func(h offsetHistory) { h.ack(0, 5); h.receiveAt(0, 7) }},
+		{name: "no offset in the acknowledgement", want: "- 0 0 - -", history: func(h offsetHistory) {
+			h.ack(0, -1)
+			h.receiveAt(0, 7)
+		}},
+		{name: "other offset", want: "1 0 0 - - offsetMismatches@7", history: func(h offsetHistory) {
+			h.ack(0, 5)
+			h.receiveAt(0, 7)
+		}},
 		{name: "other queue", want: "1 0 0 - - offsetMismatches@5", history: func(h offsetHistory) {
 			h.ack(0, 5)
 			h.receive(0, driver.Received{Queue: 1, Offset: 5})
@@ -155,14 +161,25 @@ func TestOffsetMismatchesAndConflicts(t *testing.T) {
 			h.ack(0, 5)
 			h.receive(0, driver.Received{Offset: 0, Retry: true})
 		}},
-		{name: "second copy handled first", want: "0 0 0 - -", history: func(h offsetHistory) { h.ack(0, 5); h.receiveAt(0, 6); h.receiveAt(0, 5) }},
-		{name: "two acknowledgements", want: "- 1 - - - offsetConflicts@5", history: func(h offsetHistory) { h.ack(0, 5); h.ack(1, 5); h.ack(2, 5) }},
+		{name: "second copy handled first", want: "0 0 0 - -", history: func(h offsetHistory) {
+			h.ack(0, 5)
+			h.receiveAt(0, 6)
+			h.receiveAt(0, 5)
+		}},
+		{name: "two acknowledgements", want: "- 1 - - - offsetConflicts@5", history: func(h offsetHistory) {
+			h.ack(0, 5)
+			h.ack(1, 5)
+			h.ack(2, 5)
+		}},
 		{name: "the offset of a failed send is reused", want: "- 0 - - -", history: func(h offsetHistory) {
 			h.send(0)
 			h.resolve(0, 5, driver.FlushSlaveTimeout)
 			h.ack(1, 5)
 		}},
-		{name: "the ring wraps", want: "0 0 0 - -", history: func(h offsetHistory) { h.ackAll(5 * minRing); h.receiveAll(0, 1, 2) }},
+		{name: "the ring wraps", want: "0 0 0 - -", history: func(h offsetHistory) {
+			h.ackAll(5 * minRing)
+			h.receiveAll(0, 1, 2)
+		}},
 		{name: "two deliveries beyond the ring", want: "0 1 0 - - offsetConflicts@0", history: func(h offsetHistory) {
 			h.ackAll(5 * minRing)
 			h.receiveAll(0)
@@ -179,7 +196,10 @@ func TestOffsetMismatchesAndConflicts(t *testing.T) {
 
 func TestSkipsAndBackwardSteps(t *testing.T) {
 	t.Parallel()
-	hole := func(h offsetHistory) { h.ackAll(5); h.receiveAll(4, 0, 3) }
+	hole := func(h offsetHistory) {
+		h.ackAll(5)
+		h.receiveAll(4, 0, 3)
+	}
 	back := func(moved bool, event func(offsetHistory)) func(offsetHistory) {
 		return func(h offsetHistory) {
 			h.ackAll(2)
@@ -206,7 +226,10 @@ func TestSkipsAndBackwardSteps(t *testing.T) {
 			hole(h)
 			h.l.SetOffsetRanges(0, map[driver.Queue]driver.Position{queueB0: {Min: 2, Max: 5}})
 		}},
-		{name: "rewind forward", want: "0 0 0 - -", history: func(h offsetHistory) { hole(h); h.rewind(1, 3) }},
+		{name: "rewind forward", want: "0 0 0 - -", history: func(h offsetHistory) {
+			hole(h)
+			h.rewind(1, 3)
+		}},
 		{name: "foreign message", want: "0 0 1 - - skippedOffsets@2", history: func(h offsetHistory) {
 			hole(h)
 			h.l.RecordDelivery(0, &driver.Received{Broker: "b", Offset: 1, Body: []byte("of another application")})

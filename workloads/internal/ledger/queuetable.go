@@ -89,7 +89,8 @@ func (t *queueTable[T]) getOrAdd(key uint64, create func() *T) *T {
 	if p := t.slots.Load(); p != nil {
 		slots = *p
 	}
-	if t.used++; 2*t.used > len(slots) {
+	t.used++
+	if 2*t.used > len(slots) {
 		old := slots
 		slots = make([]atomic.Pointer[queueEntry[T]], max(64, 2*len(old)))
 		for i := range old {

@@ -98,7 +98,8 @@ func (w *worker) countFirst(v *subscription, e *receipt) {
 			w.reportViolation(results.KindVisible, e)
 		}
 	case !v.filterUnknown:
-		if v.outstanding--; v.subscriber.hasSkipped {
+		v.outstanding--
+		if v.subscriber.hasSkipped {
 			v.excused.Remove(seq)
 		}
 		if d.Delayed || len(v.undecided) > 0 {
@@ -152,7 +153,8 @@ func (l *Ledger) explainByEvent(q *queueState, e *receipt) bool {
 	if c == causeNone {
 		return false
 	}
-	if q.recordRepeat(e.place.Offset); c == causeRewind {
+	q.recordRepeat(e.place.Offset)
+	if c == causeRewind {
 		q.beginReplay(l.now)
 	}
 	// A message that was in progress at the last rewind may be the replay of an earlier rewind.

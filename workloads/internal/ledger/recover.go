@@ -29,7 +29,10 @@ func Recover(rec *results.Record) {
 	}
 	// The file does not store whether order was checked, but the timeline has an out-of-order count only if
 	// order was checked.
-	ordered := slices.ContainsFunc(rec.Points, func(p results.Point) bool { _, ok := p.Ledger[results.KindOutOfOrder]; return ok })
+	ordered := slices.ContainsFunc(rec.Points, func(p results.Point) bool {
+		_, ok := p.Ledger[results.KindOutOfOrder]
+		return ok
+	})
 	for i := range rec.Run.Ledger.Groups {
 		rec.Run.Ledger.Groups[i].Unordered = !ordered
 	}

@@ -30,7 +30,8 @@ func TestRecoverLedger(t *testing.T) {
 	}
 	for count, want := range map[string]results.Coverage{"sent": results.NotChecked, "outOfOrder": results.Checked} {
 		r = &results.Record{Dir: dir, Recovered: true, Points: []results.Point{{Ledger: map[string]int64{count: 0}}}}
-		if Recover(r); r.Run.Coverage("", "outOfOrder") != want {
+		Recover(r)
+		if r.Run.Coverage("", "outOfOrder") != want {
 			t.Errorf("with only %s in the timeline, the groups are %+v", count, r.Run.Ledger.Groups)
 		}
 	}

@@ -365,7 +365,8 @@ func (l *Ledger) EndRewind(group int, set map[driver.Queue]int64, was map[driver
 	})
 	l.forEachSubscription(group, func(v *subscription) {
 		v.sentAtRewind = new(v.account.next)
-		if v.excused = (SequenceSet{}); v.subscriber.hasSkipped && !v.filterUnknown {
+		v.excused = (SequenceSet{})
+		if v.subscriber.hasSkipped && !v.filterUnknown {
 			for seq, at := range v.account.locations.All() {
 				v.excuseIfSkipped(seq, at)
 			}

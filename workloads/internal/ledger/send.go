@@ -76,10 +76,12 @@ func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
 			l.compareOffsets(v, seq, at, d.at)
 			missing = missing || v.unverified.Has(seq)
 		} else if !v.filterUnknown {
-			if v.outstanding++; e.dueStep != 0 {
+			v.outstanding++
+			if e.dueStep != 0 {
 				v.holdBack(seq, e)
 			}
-			if missing = true; v.subscriber.hasSkipped {
+			missing = true
+			if v.subscriber.hasSkipped {
 				v.excuseIfSkipped(seq, at)
 			}
 		}

@@ -82,7 +82,8 @@ func (s *SequenceSet) Add(i int64) bool {
 	}
 	*word |= bit
 	s.n++
-	if c.bits.n++; c.bits.n == pageSize {
+	c.bits.n++
+	if c.bits.n == pageSize {
 		s.filled(page)
 	}
 	return true
@@ -189,7 +190,8 @@ func (s *SequenceSet) fillHole(j int, i uint16) bool {
 		return false
 	}
 	s.n++
-	if p.few = slices.Delete(p.few, at, at+1); len(p.few) == 0 {
+	p.few = slices.Delete(p.few, at, at+1)
+	if len(p.few) == 0 {
 		s.becomeFull(j)
 	}
 	return true
@@ -364,7 +366,8 @@ func (s *SequenceSet) takeFrom(j int, at uint16) {
 		p.few = slices.Delete(p.few, k, k+1)
 	case isBitmap:
 		p.bits.words[at>>6] &^= 1 << (at & 63)
-		if p.bits.n--; p.bits.n == 0 {
+		p.bits.n--
+		if p.bits.n == 0 {
 			s.recycle(p)
 			p.kind = isFew
 		}

@@ -206,7 +206,8 @@ func TestSequenceSetMemory(t *testing.T) {
 			if i >= n || i > 8*slices.Min(next[:])+50_000 {
 				break
 			}
-			if next[q]++; !away[i] {
+			next[q]++
+			if !away[i] {
 				s.Add(i)
 			}
 		}

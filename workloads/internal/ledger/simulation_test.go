@@ -353,7 +353,10 @@ func TestRewindDuringDeliveries(t *testing.T) {
 		var next atomic.Int64
 		var gone atomic.Bool
 		var working sync.WaitGroup
-		duplicates := func() int64 { l, _ := s.l.Counts(); return l.Duplicated }
+		duplicates := func() int64 {
+			l, _ := s.l.Counts()
+			return l.Duplicated
+		}
 		read := func(until func() bool) {
 			for !until() {
 				if seq := next.Add(1) - 1; seq < n {

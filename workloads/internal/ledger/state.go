@@ -83,7 +83,8 @@ func (v *subscription) takeRetry(sequence int64) bool {
 	if v.furtherRetries[sequence] == 0 {
 		return v.retryAllowed.Remove(sequence)
 	}
-	if v.furtherRetries[sequence]--; v.furtherRetries[sequence] == 0 {
+	v.furtherRetries[sequence]--
+	if v.furtherRetries[sequence] == 0 {
 		delete(v.furtherRetries, sequence)
 	}
 	return true

@@ -469,7 +469,8 @@ func (l *Ledger) finish(consumedAll func(sub int) bool) results.Ledger {
 		l.giveUpResults(a)
 	}
 	for i, v := range l.subscribers {
-		if v.consumedAll = consumedAll(i); l.consumesOnly() {
+		v.consumedAll = consumedAll(i)
+		if l.consumesOnly() {
 			v.consumption.unproven = v.consumption.unproven || l.abandoned
 			v.countGaps()
 		}

@@ -195,7 +195,8 @@ func (co *coordinator) settleGroup(g *consumerGroup) (consumedAll bool, err erro
 			q := driver.Queue{Broker: r.Broker, ID: r.Queue}
 			own, foreign := co.layout.Classify(r, co.earlierRuns)
 			consumedAll = consumedAll && !own
-			if blocked[q] = blocked[q] || foreign; !blocked[q] {
+			blocked[q] = blocked[q] || foreign
+			if !blocked[q] {
 				offsets[q] = r.Offset + 1
 			}
 		})

@@ -110,13 +110,15 @@ func TestSleepEndsWhenTheRunDoes(t *testing.T) {
 func TestClockSteps(t *testing.T) {
 	t.Parallel()
 	steps := clock.NewSteps()
-	if steps.Check(); steps.Largest != 0 {
+	steps.Check()
+	if steps.Largest != 0 {
 		t.Fatal("a step where none was")
 	}
 	// A test cannot set the system clock, so it changes the last reading, as if the wall clock had gained 3 s since.
 	wall := (*time.Time)(reflect.ValueOf(&steps).Elem().FieldByName("wall").Addr().UnsafePointer())
 	*wall = wall.Add(-3 * time.Second)
-	if steps.Check(); steps.Largest < 2*time.Second {
+	steps.Check()
+	if steps.Largest < 2*time.Second {
 		t.Errorf("largest %s", steps.Largest)
 	}
 	plan := simplePlan(1, time.Second)

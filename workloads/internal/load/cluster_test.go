@@ -167,7 +167,12 @@ func runWhileClusterStops(t *testing.T, name string, length time.Duration) (*res
 	var stopped time.Time
 	cfg.Progress = func(s results.Snapshot) {
 		if s.Ledger.Acked > 0 {
-			stop.Do(func() { stopping.Go(func() { _ = c.Stop(); stopped = time.Now() }) })
+			stop.Do(func() {
+				stopping.Go(func() {
+					_ = c.Stop()
+					stopped = time.Now()
+				})
+			})
 		}
 	}
 	begin := time.Now()

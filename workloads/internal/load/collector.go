@@ -136,7 +136,8 @@ func (c *collector) round(request observation.Request) time.Duration {
 // permanent gap.
 func (c *collector) abandon(g *link, at time.Duration, err error) {
 	g.Conn.Close()
-	if c.accounting.Abandon(g.index); !g.final {
+	c.accounting.Abandon(g.index)
+	if !g.final {
 		c.end.fail(i18n.Coded("generator.died", "generator %d (%s) was lost %s into the run (%v); the results up to then are kept, "+
 			"except for what it had not reported yet",
 			g.index, g.Host, i18n.Tenths(at), err))
@@ -147,7 +148,8 @@ func (c *collector) abandon(g *link, at time.Duration, err error) {
 func (c *collector) runRounds() {
 	for pause := shortRound; c.sleep(pause); {
 		c.record(func(a *accounting.Aggregator) {
-			if pause = shortRound; c.generators.isRemote() && !a.IsCatchingUp() {
+			pause = shortRound
+			if c.generators.isRemote() && !a.IsCatchingUp() {
 				pause = longRound
 			}
 		})
@@ -196,7 +198,8 @@ func (c *collector) awaitFinalReports() {
 
 func (c *collector) roundsUntil(condition func() bool) {
 	for holds := false; ; time.Sleep(shortRound) {
-		if c.record(func(*accounting.Aggregator) { holds = condition() }); holds {
+		c.record(func(*accounting.Aggregator) { holds = condition() })
+		if holds {
 			return
 		}
 	}
@@ -211,7 +214,8 @@ func (c *collector) runIntervals(length time.Duration) {
 		var wakeup time.Duration
 		next := from.Truncate(length) + length
 		c.view(func(a *accounting.Aggregator) { wakeup = a.NextWindowEnd(next) })
-		switch last = !c.sleep(wakeup - c.clock.Elapsed()); {
+		last = !c.sleep(wakeup - c.clock.Elapsed())
+		switch {
 		case last || c.clock.Elapsed() >= next:
 			snapshot, ended := c.endInterval(last)
 			c.samplers.addNodeSamples(&snapshot.Point)
@@ -238,7 +242,8 @@ func (c *collector) endInterval(last bool) (results.Snapshot, judge.Interval) {
 	if now >= c.nextThresholds {
 		snapshot.Point.Thresholds, c.nextThresholds = c.judge.SoFar(snapshot.Point.Ledger, c.accounting.OpenWindow), now+thresholdsInterval
 	}
-	if c.judge.AddInterval(ended); now < c.clock.LoadEnd() && !c.clock.IsStopped() {
+	c.judge.AddInterval(ended)
+	if now < c.clock.LoadEnd() && !c.clock.IsStopped() {
 		c.updateInterim()
 		if abort := c.judge.Abort(c.accounting.OpenWindow); !abort.Reason.IsZero() {
 			c.end.stop(abort)

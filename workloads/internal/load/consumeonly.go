@@ -50,7 +50,8 @@ func (co *coordinator) watchBacklogs(ctx context.Context) {
 	for co.readsBacklog() && clock.Sleep(co.layout.ScaleTimeout(lagInterval), ctx.Done()) {
 		poll, cancel := context.WithTimeout(ctx, co.layout.ScaleTimeout(lagTimeout))
 		err := co.readBacklogs(poll)
-		if cancel(); err != nil && ctx.Err() == nil {
+		cancel()
+		if err != nil && ctx.Err() == nil {
 			co.requestFailed(driver.OpQueryLag, err)
 		}
 	}

@@ -221,7 +221,8 @@ func (co *coordinator) awaitStop(ctx context.Context) {
 		case <-ctx.Done():
 			co.end.abort(interrupted(ctx, co.clock.Elapsed()))
 		case exit, ok := <-exits:
-			if exits = nil; ok {
+			exits = nil
+			if ok {
 				co.abortOnNodeExit(exit)
 			}
 		case d := <-co.collector.declined:

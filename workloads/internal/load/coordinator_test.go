@@ -50,7 +50,10 @@ func (f *testFleet) serve(t *testing.T, cfg Config) Config {
 		}
 		f.stops = append(f.stops, stop)
 		context.AfterFunc(far.Context(), stop)
-		t.Cleanup(func() { near.Close(); stop() })
+		t.Cleanup(func() {
+			near.Close()
+			stop()
+		})
 		f.conns, cfg.Generators = append(f.conns, far), append(cfg.Generators, Generator{near, fmt.Sprint("pod-", i)})
 	}
 	return cfg
@@ -263,7 +266,8 @@ func TestStalledGeneratorDoesNotStallTheTimeline(t *testing.T) {
 	r := f.run(t, cfg, nil)
 	var acked []int64
 	for i, p := range sink.points[:5] {
-		if acked = append(acked, p.Ops[results.OpSend].Count); p.EndMillis != int64(i+1)*1000 {
+		acked = append(acked, p.Ops[results.OpSend].Count)
+		if p.EndMillis != int64(i+1)*1000 {
 			t.Errorf("interval %d ends at %d ms", i, p.EndMillis)
 		}
 	}
@@ -368,7 +372,8 @@ func TestDistantGeneratorIsInTheTimeline(t *testing.T) {
 	slowFleet(1<<20, reportTimeout+20*ms).run(t, cfg, nil)
 	var acked int64
 	for _, p := range sink.points[:10] {
-		if acked += p.Ops[results.OpSend].Count; acked < (p.EndMillis-2500)/10 {
+		acked += p.Ops[results.OpSend].Count
+		if acked < (p.EndMillis-2500)/10 {
 			t.Errorf("%d messages after %d ms", acked, p.EndMillis)
 		}
 	}

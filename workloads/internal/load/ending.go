@@ -38,7 +38,8 @@ func (n *ending) abort(why i18n.Message) { n.stop(judge.Abort{Reason: why}) }
 func (n *ending) fail(why i18n.Message) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.clock.Stop(); n.why.Reason.IsZero() {
+	n.clock.Stop()
+	if n.why.Reason.IsZero() {
 		n.why.Reason = why
 	}
 }

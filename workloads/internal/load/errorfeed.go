@@ -28,7 +28,10 @@ func startErrorFeed(all *recorder.Errors, p driver.Protocol, show func(i18n.Mess
 			}
 		}
 	})
-	return func() { close(done); running.Wait() }
+	return func() {
+		close(done)
+		running.Wait()
+	}
 }
 
 func showErrors(counts []recorder.ErrorCount, p driver.Protocol, show func(i18n.Message)) {

@@ -83,7 +83,8 @@ func (g *link) blame(err error) error {
 func (f fleet) pull(request observation.Request, died func(*link, error)) (round []*observation.Report, stale bool) {
 	round = make([]*observation.Report, len(f))
 	take := func(g *link, r reportResult) {
-		if g.owed, g.dead = nil, r.err != nil; g.dead {
+		g.owed, g.dead = nil, r.err != nil
+		if g.dead {
 			died(g, r.err)
 		} else {
 			round[g.index], g.final = r.report, r.report.Final != nil

@@ -141,7 +141,8 @@ var errRunEnded = i18n.CodedErrorf("member.notJoined", "the run ended before the
 func (g *consumerGroup) join(ctx context.Context, together int) (*member, error) {
 	m := g.newMember(together)
 	if err := m.host.blame(m.host.Join(ctx, m.Member)); err != nil {
-		if g.remove(m); g.clock.IsStopped() {
+		g.remove(m)
+		if g.clock.IsStopped() {
 			err = errRunEnded
 		}
 		return nil, i18n.Errorf("starting consumer %s: %w", m.name, err)

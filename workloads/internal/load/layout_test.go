@@ -54,7 +54,8 @@ func TestMatcher(t *testing.T) {
 	if slices.Contains(compiled, "") {
 		t.Error("a group without an expression has one compiled")
 	}
-	if c.CompileSQL = nil; matcher("amount") != nil {
+	c.CompileSQL = nil
+	if matcher("amount") != nil {
 		t.Error("an expression is evaluated by nobody")
 	}
 }

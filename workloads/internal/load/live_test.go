@@ -26,7 +26,8 @@ func TestLiveTimeline(t *testing.T) {
 	cfg, polls := configOf(tg, plan), 0
 	cfg.Out = out
 	cfg.NodeStates = func(ctx context.Context) []results.NodeState {
-		if polls++; polls > 3 {
+		polls++
+		if polls > 3 {
 			<-ctx.Done()
 		}
 		return []results.NodeState{{Name: "a", Up: new(polls < 3)}}

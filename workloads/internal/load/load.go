@@ -177,10 +177,12 @@ func (c *Config) complete() (*layout.Layout, error) {
 	if c.Plan == nil || c.Driver == nil {
 		return nil, i18n.Errorf("load: Plan and Driver are required")
 	}
-	if c.Log = cmp.Or(c.Log, slog.Default()); c.Nodes == nil {
+	c.Log = cmp.Or(c.Log, slog.Default())
+	if c.Nodes == nil {
 		c.Nodes = func() []profiles.Node { return nil }
 	}
-	if c.Sampler = cmp.Or[Sampler](c.Sampler, noSampler{}); c.Notice == nil {
+	c.Sampler = cmp.Or[Sampler](c.Sampler, noSampler{})
+	if c.Notice == nil {
 		c.Notice = func(i18n.Message) {}
 	}
 	c.EndLoad = cmp.Or(c.EndLoad, context.Background())

@@ -345,7 +345,8 @@ func TestTagsAndGroups(t *testing.T) {
 		case m.Sequence == 500 && m.Tag != "paid":
 			return misroute
 		case m.Sequence == 501 || m.Sequence == 502:
-			if lost++; m.Tag == "paid" {
+			lost++
+			if m.Tag == "paid" {
 				lost++ // by both groups
 			}
 			return lose

@@ -46,7 +46,10 @@ func (s *samplers) poll() (stop func()) {
 	polling.Go(func() { s.lag.run(ctx) })
 	polling.Go(func() { s.slaves.run(ctx) })
 	polling.Go(func() { s.live.pollNodes(ctx, s.nodeStates) })
-	return func() { cancel(); polling.Wait() }
+	return func() {
+		cancel()
+		polling.Wait()
+	}
 }
 
 // take returns what was sampled since the last call.
@@ -113,7 +116,8 @@ func (r *replicaPoller) run(ctx context.Context) {
 		return
 	}
 	for pause := time.Duration(0); clock.Sleep(pause, ctx.Done()); {
-		if pause = slowReplicaInterval; r.poll(ctx) {
+		pause = slowReplicaInterval
+		if r.poll(ctx) {
 			pause = r.interval/2 + rand.N(r.interval)
 		}
 	}
@@ -272,7 +276,8 @@ func (l *lagPoller) take() map[string]int64 {
 func (l *lagPoller) keepQueues(group string, lags map[driver.Queue]int64) (sum int64) {
 	byBroker := map[string][]int64{}
 	for q, n := range lags {
-		if sum += n; len(lags) <= maxQueueLags && q.ID >= 0 && q.ID < maxQueueLags {
+		sum += n
+		if len(lags) <= maxQueueLags && q.ID >= 0 && q.ID < maxQueueLags {
 			byBroker[q.Broker] = append(byBroker[q.Broker], make([]int64, max(0, int(q.ID)+1-len(byBroker[q.Broker])))...)
 			byBroker[q.Broker][q.ID] = n
 		}

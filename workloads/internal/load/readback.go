@@ -117,7 +117,8 @@ func (co *coordinator) chargeMissing(ctx context.Context, unplanned []*results.O
 	for i := range co.events.faults {
 		f := &co.events.faults[i]
 		chargeOutages(f.AtMillis)
-		switch f.Unread = err != nil; {
+		f.Unread = err != nil
+		switch {
 		case f.Unread && !errors.Is(err, errNoTopicReader):
 			f.AddNotes(i18n.Coded("readBack.failed", "the check for missing messages failed: %v", err))
 		case f.Unread && i == 0:
@@ -141,7 +142,8 @@ func (co *coordinator) chargeOutage(ctx context.Context, o *results.Outage, foun
 	var f watchedFault
 	co.collector.view(func(a *accounting.Aggregator) { f.acked = a.AckedBy(o) })
 	co.recordMissing(ctx, &f, found)
-	if o.Missing = new(f.MissingCount); f.MissingCount > 0 {
+	o.Missing = new(f.MissingCount)
+	if f.MissingCount > 0 {
 		co.events.notes = append(co.events.notes, i18n.Coded("outage.missing",
 			"%d acknowledged messages were missing after the outage of %s at %s", f.MissingCount, o.BrokerName(), i18n.Micros(o.AtMillis*1000)))
 	}
@@ -425,7 +427,8 @@ func (co *coordinator) recordMissing(ctx context.Context, f *watchedFault, found
 func (co *coordinator) groupOfProducer(producer int) *workloads.Producer {
 	producer %= co.layout.Producers() // each generator has the same producers
 	for g := 0; ; g++ {
-		if producer -= max(1, co.plan.Producers[g].Count); producer < 0 {
+		producer -= max(1, co.plan.Producers[g].Count)
+		if producer < 0 {
 			return &co.plan.Producers[g]
 		}
 	}

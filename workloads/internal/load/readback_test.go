@@ -63,7 +63,8 @@ func TestAbortSkipsReadBack(t *testing.T) {
 	}
 	co.collector.ledger = ledger.New(co.layout.LedgerConfig())
 	co.events.addFault(results.Fault{Action: "kill"}, nil)
-	if co.readBack(t.Context(), nil); !co.events.faults[0].Unread {
+	co.readBack(t.Context(), nil)
+	if !co.events.faults[0].Unread {
 		t.Error("no message is missing, although nobody has looked")
 	}
 }

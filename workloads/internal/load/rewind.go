@@ -146,7 +146,8 @@ func (co *coordinator) awaitReplay(g *consumerGroup, r *replay) {
 		}
 		co.collector.view(func(a *accounting.Aggregator) {
 			if g.replay == r {
-				if a.UpdateRewind(g.index, r.began, r.Rewind); r.Replayed >= r.Expected || timeout <= 0 || !open {
+				a.UpdateRewind(g.index, r.began, r.Rewind)
+				if r.Replayed >= r.Expected || timeout <= 0 || !open {
 					g.replay = nil
 				}
 			}

@@ -44,10 +44,12 @@ func (co *coordinator) watchRoute(ctx context.Context) {
 	for pause, failing := time.Duration(0), false; clock.Sleep(pause, ctx.Done()); pause = routePollInterval {
 		poll, cancel := context.WithTimeout(ctx, routeTimeout)
 		masters, err := co.admin.routes.Masters(poll, topic)
-		if cancel(); err != nil && !failing && ctx.Err() == nil {
+		cancel()
+		if err != nil && !failing && ctx.Err() == nil {
 			co.log.Warn("polling the route", "topic", topic, "error", err)
 		}
-		if failing = err != nil; failing {
+		failing = err != nil
+		if failing {
 			continue
 		}
 		if r.last == nil {
@@ -80,7 +82,8 @@ func (co *coordinator) announceRoute(at time.Duration, broker, last, master stri
 		live.Message = i18n.Coded("live.master", "%s is the new master of %s", node, broker)
 	}
 	co.live.addObserved(live)
-	if co.route.changes++; co.route.changes <= maxRouteEvents {
+	co.route.changes++
+	if co.route.changes <= maxRouteEvents {
 		ev.SetResult(live.Message)
 		co.events.add(ev)
 	}

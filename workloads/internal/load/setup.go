@@ -60,7 +60,8 @@ func (co *coordinator) watchSetup(over <-chan struct{}) error {
 	for exits := co.cfg.Exits; !clock.IsClosed(over) || len(co.collector.declined) > 0; {
 		select {
 		case exit, ok := <-exits:
-			if exits = nil; ok {
+			exits = nil
+			if ok {
 				return i18n.Errorf("%s died before the load began (%s): its log is %s", exit.Node.Name, exitCause(exit), exit.Node.Log)
 			}
 		case d := <-co.collector.declined:
@@ -165,7 +166,8 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 	}
 	cfg.IsShared = func(group int) bool { return co.groups[group].sharing.shared.Load() }
 	cfg.Unknown.Backlog = co.plan.ConsumesOnly() && !co.readsBacklog()
-	if co.collector.open(accounting.New(cfg)); co.readsBacklog() {
+	co.collector.open(accounting.New(cfg))
+	if co.readsBacklog() {
 		return co.readBacklogs(ctx)
 	}
 	return nil
@@ -280,7 +282,8 @@ func (co *coordinator) awaitTopics(ctx context.Context, addr string, deadline ti
 	co.log.Info("waiting for a replica to copy the topics", "address", addr)
 	for failures := 0; ; {
 		has, err := co.faultMonitor.HasTopics(ctx, addr)
-		if failures++; err == nil {
+		failures++
+		if err == nil {
 			failures = 0
 		}
 		switch {
@@ -366,7 +369,8 @@ func (co *coordinator) removeAll(names []string, remove func(context.Context, st
 	defer stalled.Stop()
 	errs := make([]error, len(names))
 	_ = driver.ForEach(context.Background(), len(names), cleanupConcurrency, func(_ context.Context, i int) error {
-		if errs[i] = remove(ctx, names[i]); errs[i] == nil {
+		errs[i] = remove(ctx, names[i])
+		if errs[i] == nil {
 			stalled.Reset(timeout)
 		}
 		return nil // a failure must not stop the other deletions
@@ -375,7 +379,8 @@ func (co *coordinator) removeAll(names []string, remove func(context.Context, st
 		if err == nil {
 			continue
 		}
-		if left = append(left, names[i]); len(left) <= results.MaxListedNames {
+		left = append(left, names[i])
+		if len(left) <= results.MaxListedNames {
 			co.log.Warn("removing what the run created", "name", names[i], "error", err)
 		}
 	}

@@ -76,7 +76,8 @@ func TestFlow(t *testing.T) {
 		t.Errorf("%d keys lived their whole life", whole)
 	}
 	p.Tags = []workloads.Tag{{Name: "own", Weight: 1}}
-	if generatorOf(p, 1).Fill(&m, 3, 1); m.Tag != "own" {
+	generatorOf(p, 1).Fill(&m, 3, 1)
+	if m.Tag != "own" {
 		t.Errorf("a group with tags of its own has tag %s", m.Tag)
 	}
 }
@@ -140,7 +141,8 @@ func TestTransactions(t *testing.T) {
 	checkShare(t, "never to be seen", out, draws, .2+.3*.25)
 	p := fullProducer()
 	p.Transaction = workloads.Transaction{}
-	if generatorOf(p, 1).Fill(&m, 7, 1); m.Transaction != driver.TxNone || m.Check != driver.TxNone || m.RollsBack() {
+	generatorOf(p, 1).Fill(&m, 7, 1)
+	if m.Transaction != driver.TxNone || m.Check != driver.TxNone || m.RollsBack() {
 		t.Errorf("without transactions: %+v", m)
 	}
 }
@@ -177,7 +179,8 @@ func TestDelays(t *testing.T) {
 		t.Errorf("a level that the broker does not have is due after %s", due)
 	}
 	p.Delay = workloads.Delay{}
-	if generatorOf(p, 1).Fill(&m, 1, 1); m.DelayLevel != 0 || !DueTime(&m, usualLevels).IsZero() {
+	generatorOf(p, 1).Fill(&m, 1, 1)
+	if m.DelayLevel != 0 || !DueTime(&m, usualLevels).IsZero() {
 		t.Errorf("a message without delay has level %d, due %s", m.DelayLevel, DueTime(&m, usualLevels))
 	}
 }
@@ -250,7 +253,8 @@ func TestFileContent(t *testing.T) {
 		t.Errorf("stretches begin at %d of %d places", len(starts), len(data))
 	}
 	p.Content.Data = nil
-	if generatorOf(p, 1).Fill(&m, 1, 1); len(m.Body) != 1000 {
+	generatorOf(p, 1).Fill(&m, 1, 1)
+	if len(m.Body) != 1000 {
 		t.Errorf("without data a body has %d bytes", len(m.Body))
 	}
 }
@@ -344,7 +348,11 @@ func TestFillAllocatesNothingWithAll(t *testing.T) {
 		g := generatorOf(p, 1)
 		m := driver.Message{Intended: time.Unix(1, 0)}
 		i := int64(0)
-		one := func() { g.Fill(&m, i, n); StampMessage(&m, 1, usualLevels); i += int64(n) }
+		one := func() {
+			g.Fill(&m, i, n)
+			StampMessage(&m, 1, usualLevels)
+			i += int64(n)
+		}
 		for range 5000 {
 			one()
 		}

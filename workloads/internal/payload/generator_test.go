@@ -95,7 +95,10 @@ func TestFillAllocatesNothing(t *testing.T) {
 		m := driver.Message{Body: make([]byte, 0, 16<<10)}
 		i := int64(0)
 		g.Fill(&m, i, 1)
-		if n := testing.AllocsPerRun(2000, func() { i++; g.Fill(&m, i, 1) }); n != 0 {
+		if n := testing.AllocsPerRun(2000, func() {
+			i++
+			g.Fill(&m, i, 1)
+		}); n != 0 {
 			t.Errorf("%s: %g allocations a message", kind, n)
 		}
 	}
@@ -238,7 +241,8 @@ func TestTimersAtOneInstant(t *testing.T) {
 	g.Start = time.Unix(1000, 123456789)
 	for sent, due := range map[time.Duration]int64{0: 1005123, 1700 * time.Microsecond: 1005123, 6 * time.Second: 1006123} {
 		m := driver.Message{Intended: g.Start.Add(sent)}
-		if g.Fill(&m, 0, 1); m.DeliverAt.UnixMilli() != due {
+		g.Fill(&m, 0, 1)
+		if m.DeliverAt.UnixMilli() != due {
 			t.Errorf("sent after %s, it is due at %d, want %d", sent, m.DeliverAt.UnixMilli(), due)
 		}
 	}
@@ -265,7 +269,8 @@ func TestKeys(t *testing.T) {
 		t.Errorf("uniform keys: chi-square is %.1f, limit %.1f", chi, limit)
 	}
 	p.Keys.Kind = workloads.KeySequential
-	if generatorOf(p, 1).Fill(&m, 4711, 1); m.Key != "k:4711" {
+	generatorOf(p, 1).Fill(&m, 4711, 1)
+	if m.Key != "k:4711" {
 		t.Errorf("sequential key of message 4711 is %q", m.Key)
 	}
 }

@@ -85,7 +85,8 @@ const paddingSize = 1 << 16
 func newJSONTemplate(text string) jsonTemplate {
 	t := jsonTemplate{padding: make([]byte, paddingSize)}
 	inner := strings.TrimSpace(text)
-	if inner = strings.TrimSpace(strings.TrimSuffix(strings.TrimPrefix(inner, "{"), "}")); inner != "" {
+	inner = strings.TrimSpace(strings.TrimSuffix(strings.TrimPrefix(inner, "{"), "}"))
+	if inner != "" {
 		t.members = newTemplate("," + inner)
 	}
 	s := random.NewStream(random.PurposePadding)

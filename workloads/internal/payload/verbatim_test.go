@@ -61,7 +61,8 @@ func TestRecordsAtRandom(t *testing.T) {
 	const draws = 3000
 	g, m, inTurn := generatorOf(capturedProducer(true), 1), &driver.Message{}, 0
 	for i := range int64(draws) {
-		if g.Fill(m, i, 1); m.Key != g.Key(i) {
+		g.Fill(m, i, 1)
+		if m.Key != g.Key(i) {
 			t.Fatalf("message %d has the key %s, and Key returns %s", i, m.Key, g.Key(i))
 		} else if m.Key == captured[i%3].Key {
 			inTurn++

@@ -30,7 +30,8 @@ const maxResamples = 100
 func (d *Dist) Sample(s *Stream) float64 {
 	v := 0.
 	for range maxResamples {
-		if v = d.sampleUnbounded(s); v >= d.Min && (d.Max == 0 || v <= d.Max) {
+		v = d.sampleUnbounded(s)
+		if v >= d.Min && (d.Max == 0 || v <= d.Max) {
 			return v
 		}
 	}

@@ -23,7 +23,10 @@ func connect(t *testing.T) (a, b *Conn) {
 	a, b = New(x), New(y)
 	t.Cleanup(a.Close)
 	t.Cleanup(b.Close)
-	wait.Handle(b, func(ctx context.Context, _ None) (None, error) { <-ctx.Done(); return None{}, nil })
+	wait.Handle(b, func(ctx context.Context, _ None) (None, error) {
+		<-ctx.Done()
+		return None{}, nil
+	})
 	return a, b
 }
 
@@ -64,7 +67,11 @@ func TestCallEnds(t *testing.T) {
 		if _, err := wait.Call(ctx, a, None{}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("after the deadline: %v", err)
 		}
-		wait.Handle(b, func(context.Context, None) (None, error) { b.Close(); synctest.Wait(); return None{}, nil })
+		wait.Handle(b, func(context.Context, None) (None, error) {
+			b.Close()
+			synctest.Wait()
+			return None{}, nil
+		})
 		if _, err := wait.Call(t.Context(), a, None{}); !errors.Is(err, ErrClosed) {
 			t.Errorf("after the other end has closed: %v", err)
 		}

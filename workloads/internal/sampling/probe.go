@@ -30,7 +30,8 @@ func (s *Sampler) probe(ctx context.Context, n *node, role, address string, conn
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch n.connected = err == nil; {
+	n.connected = err == nil
+	switch {
 	case ctx.Err() != nil:
 	case err != nil:
 		n.sample.Unanswered++

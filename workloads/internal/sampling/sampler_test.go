@@ -77,10 +77,16 @@ func TestSamplesEveryNode(t *testing.T) {
 func TestClientOnlySendsNoAdminRequest(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, refbroker.Config{Proxy: true})
-	c.Intercept(protocol.CodeGetBrokerRuntimeInfo, func(*remoting.Request) bool { t.Error("the statistics were requested"); return false })
+	c.Intercept(protocol.CodeGetBrokerRuntimeInfo, func(*remoting.Request) bool {
+		t.Error("the statistics were requested")
+		return false
+	})
 	probes := map[string]int{}
 	sampleUntil(t, Config{NameServers: []string{c.NameServer()}, Proxies: []string{c.RemotingProxy()}, ClientOnly: true}, 3,
-		func(n results.NodeSample) bool { probes[n.Name] += len(n.RoundTrips); return probes[n.Name] >= 3 })
+		func(n results.NodeSample) bool {
+			probes[n.Name] += len(n.RoundTrips)
+			return probes[n.Name] >= 3
+		})
 }
 
 // serve starts a node that responds to each request with the body for its code. Without any bodies it never responds.

@@ -50,7 +50,8 @@ func (s *Sampler) fetchStats(ctx context.Context, n *node, address string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	cost := max(time.Microsecond, time.Since(n.stats.last)-n.fastest)
-	if n.stats.pending, n.stats.cost = false, min(cmp.Or(n.stats.cost, cost), cost); err != nil {
+	n.stats.pending, n.stats.cost = false, min(cmp.Or(n.stats.cost, cost), cost)
+	if err != nil {
 		s.cfg.Log.Debug("fetching runtime statistics", "address", address, "error", err)
 		return
 	}

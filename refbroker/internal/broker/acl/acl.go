@@ -247,7 +247,8 @@ func (a *Manager) respond(r *remoting.Request, err error) {
 func (a *Manager) replyUsers(r *remoting.Request, users []protocol.UserInfo, body any) {
 	var reader *auth.User
 	if a.authenticates {
-		if reader = a.gate.AuthenticatedSuper(context.Background(), &r.Command); reader == nil {
+		reader = a.gate.AuthenticatedSuper(context.Background(), &r.Command)
+		if reader == nil {
 			for i := range users {
 				users[i].Password = ""
 			}

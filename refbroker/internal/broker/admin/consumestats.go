@@ -65,7 +65,8 @@ func (p *Processor) statsTopics(group, one, list string) []string {
 	if len(names) > 0 {
 		return names
 	}
-	if names = []string{one}; one == "" {
+	names = []string{one}
+	if one == "" {
 		names = slices.Collect(maps.Keys(p.Offsets.OfGroup(group)))
 	}
 	return slices.DeleteFunc(names,

@@ -223,7 +223,10 @@ func (p *Processor) allTopics(r *remoting.Request, h *protocol.GetAllTopicConfig
 	mappings, mappingVersion := p.Topics.Mappings()
 	all, version := p.Topics.Snapshot()
 	page := meta.Page(*h, version, all)
-	maps.DeleteFunc(mappings, func(name string, _ protocol.TopicQueueMappingDetail) bool { _, has := page[name]; return !has })
+	maps.DeleteFunc(mappings, func(name string, _ protocol.TopicQueueMappingDetail) bool {
+		_, has := page[name]
+		return !has
+	})
 	resp := r.Response()
 	if h.Seq.Set {
 		resp.Header = &protocol.GetAllTopicConfigResponseHeader{TotalNum: int32(len(all))}

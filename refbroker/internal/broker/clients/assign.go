@@ -79,8 +79,11 @@ func (m *Manager) assign(q *protocol.QueryAssignmentBody, mode *protocol.Message
 	var queues []protocol.MessageQueue
 	if strings.HasPrefix(q.Topic, protocol.PrefixLMQ) && !broadcast { // name servers do not know light message queues
 		queues = peers.AppendQueues(nil, q.Topic, m.Config.Get().BrokerName, 1)
-	} else if queues = m.Routes.Queues(q.Topic, mode.Mode == meta.ModePop); queues == nil {
-		return nil, false
+	} else {
+		queues = m.Routes.Queues(q.Topic, mode.Mode == meta.ModePop)
+		if queues == nil {
+			return nil, false
+		}
 	}
 	if broadcast || !m.Config.Get().ServerLoadBalancerEnable {
 		return queues, true

@@ -138,7 +138,8 @@ func (g *consumerGroup) chargeTo(payer *remoting.Conn) {
 	if g.payer != nil {
 		g.payer.Account().Release(g.cost)
 	}
-	if g.payer, g.cost = payer, 0; payer == nil {
+	g.payer, g.cost = payer, 0
+	if payer == nil {
 		return
 	}
 	for _, s := range g.subscriptions {
@@ -272,7 +273,8 @@ func (t *Registry) leaveProducers(group string, conn *remoting.Conn) {
 		delete(t.producers, group)
 	}
 	who := producerID{conn, c.ID}
-	if t.producing[who]--; t.producing[who] > 0 {
+	t.producing[who]--
+	if t.producing[who] > 0 {
 		return
 	}
 	delete(t.producing, who)
@@ -585,7 +587,8 @@ func (t *Registry) PickProducer(group string, allowed func(*Member) bool) *remot
 	t.mu.RLock()
 	members := slices.Collect(maps.Values(t.producers[group]))
 	t.mu.RUnlock()
-	if members = slices.DeleteFunc(members, func(c *Member) bool { return !allowed(c) }); len(members) == 0 {
+	members = slices.DeleteFunc(members, func(c *Member) bool { return !allowed(c) })
+	if len(members) == 0 {
 		return nil
 	}
 	return members[rand.IntN(len(members))].Conn

@@ -232,7 +232,8 @@ func (s *Service) countProgress(by int) {
 	defer s.mu.Unlock()
 	s.dirty = true
 	before := s.delivered / s.versionStep
-	if s.delivered += int64(by); s.delivered/s.versionStep != before {
+	s.delivered += int64(by)
+	if s.delivered/s.versionStep != before {
 		s.version.Next(s.version.StateVersion, time.Now().UnixMilli())
 	}
 }

@@ -91,7 +91,8 @@ func (f *fakeStore) AwaitFlush(end int64, w store.Waiter) {
 	before := f.s.levels[0].next.Load()
 	time.AfterFunc(f.flush, func() {
 		f.early = f.early || f.s.levels[0].next.Load() != before
-		if f.late--; f.late >= 0 {
+		f.late--
+		if f.late >= 0 {
 			w.Stored(store.FlushSlaveTimeout)
 			return
 		}

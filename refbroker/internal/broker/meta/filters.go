@@ -117,10 +117,12 @@ func (t *Filters) set(topic, group string, d *FilterData) {
 		groups = groupFilters{}
 	}
 	t.Memory.Add(d.size() - groups[group].size())
-	if groups[group] = d; d == nil {
+	groups[group] = d
+	if d == nil {
 		delete(groups, group)
 	}
-	if t.topics[topic] = groups; len(groups) == 0 {
+	t.topics[topic] = groups
+	if len(groups) == 0 {
 		delete(t.topics, topic)
 	}
 	t.dirty = true

@@ -88,8 +88,14 @@ func TestRegisterFilters(t *testing.T) {
 			f.Register("G", []protocol.SubscriptionData{sqlSub("T", "a > 1", 6)})
 		}, "a > 1 v6 born 0"},
 		{"newer, other", func() { f.Register("G", []protocol.SubscriptionData{sqlSub("T", "a > 2", 7)}) }, "a > 2 v7 born 7"},
-		{"another topic", func() { f.after(time.Millisecond); f.Register("G", []protocol.SubscriptionData{sqlSub("U", "x", 7)}) }, "a > 2 v7 born 7 dead 8"},
-		{"still another", func() { f.after(time.Millisecond); f.Register("G", []protocol.SubscriptionData{sqlSub("U", "x", 7)}) }, "a > 2 v7 born 7 dead 8"},
+		{"another topic", func() {
+			f.after(time.Millisecond)
+			f.Register("G", []protocol.SubscriptionData{sqlSub("U", "x", 7)})
+		}, "a > 2 v7 born 7 dead 8"},
+		{"still another", func() {
+			f.after(time.Millisecond)
+			f.Register("G", []protocol.SubscriptionData{sqlSub("U", "x", 7)})
+		}, "a > 2 v7 born 7 dead 8"},
 		{"older than the dead", func() { f.Register("G", []protocol.SubscriptionData{sqlSub("T", "a > 2", 6)}) }, "a > 2 v7 born 7 dead 8"},
 		{"alive again", func() { f.Register("G", []protocol.SubscriptionData{sqlSub("T", "a > 2", 7)}) }, "a > 2 v7 born 7"},
 		{"gone", func() { f.Unregister("G") }, "a > 2 v7 born 7 dead 9"},
@@ -297,7 +303,10 @@ func TestFilterLimit(t *testing.T) {
 // TestMatchUnit trusts bits only where dispatch had computed them for the group.
 func TestMatchUnit(t *testing.T) {
 	t.Parallel()
-	filters, err := newConsumerFilters(nil, func() *config.Config { c := config.Default(); return &c }, brokertest.Log(t))
+	filters, err := newConsumerFilters(nil, func() *config.Config {
+		c := config.Default()
+		return &c
+	}, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -74,7 +74,8 @@ func (g *Groups) GetOrCreate(name string) *protocol.SubscriptionGroupConfig {
 	}
 	var result *protocol.SubscriptionGroupConfig
 	g.change(func() bool {
-		if result = g.table[name]; result != nil {
+		result = g.table[name]
+		if result != nil {
 			return false
 		}
 		c := protocol.NewSubscriptionGroupConfig(strings.Clone(name))

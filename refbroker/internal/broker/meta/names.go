@@ -88,7 +88,8 @@ func OriginalTopic(topic, group string) string {
 // messages, %RETRY%group+topic.
 func GroupOfRetryTopic(topic string) string {
 	popped, own, _ := strings.Cut(topic, "+")
-	if own = strings.TrimRight(own, "+"); own != "" && !strings.Contains(own, "+") {
+	own = strings.TrimRight(own, "+")
+	if own != "" && !strings.Contains(own, "+") {
 		topic = popped
 	}
 	return strings.TrimPrefix(topic, protocol.PrefixRetry)

@@ -93,7 +93,8 @@ func (o *Offsets) Commit(k protocol.TopicGroup, queue int32, offset int64) {
 		return
 	}
 	o.put(o.committed, k, queue, offset)
-	if o.commits++; o.commits%o.versionStep == 0 {
+	o.commits++
+	if o.commits%o.versionStep == 0 {
 		o.version.Next(o.version.StateVersion, time.Now().UnixMilli())
 	}
 }

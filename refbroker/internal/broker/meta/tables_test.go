@@ -100,7 +100,8 @@ func TestCommitDuringCopy(t *testing.T) {
 	o.Commit(protocol.TopicGroup{Topic: "T", Group: "2"}, 0, 1)
 	turn := 0
 	for range task.RangeLocked(o.mu.RLocker(), o.committed) {
-		if turn++; turn == 2 {
+		turn++
+		if turn == 2 {
 			if got := o.committed[first][0]; got != 2 {
 				t.Errorf("the offset is %d when the second entry is copied", got)
 			}
@@ -219,7 +220,8 @@ func TestCreateTogether(t *testing.T) {
 	table.changing.Lock()
 	for name, c := range brokertest.NumberedTopics(0, 20) {
 		clients.Go(func() {
-			if table.Update(c); table.Get(name) == nil {
+			table.Update(c)
+			if table.Get(name) == nil {
 				t.Errorf("%s is not there when update returns", name)
 			}
 		})

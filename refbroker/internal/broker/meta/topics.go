@@ -184,7 +184,8 @@ func (t *Topics) CreateFromTemplate(
 	name, template string, queues, sysFlag int32, attributes map[string]string,
 ) (result *Topic, isNew bool) {
 	t.change(func() ([]string, bool) {
-		if result = t.table[name]; result != nil {
+		result = t.table[name]
+		if result != nil {
 			return nil, false
 		}
 		parent := t.table[template]
@@ -547,7 +548,10 @@ func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]b
 			delete(t.table, name)
 		}
 	}
-	t.unresolved = slices.DeleteFunc(t.unresolved, func(name string) bool { _, has := f.TopicConfigTable[name]; return has })
+	t.unresolved = slices.DeleteFunc(t.unresolved, func(name string) bool {
+		_, has := f.TopicConfigTable[name]
+		return has
+	})
 	for name, c := range f.TopicConfigTable {
 		old := t.table[name]
 		c.TopicName = name

@@ -72,12 +72,18 @@ func TestRouteCache(t *testing.T) {
 		return loading != nil, len(cache.Queues("T", false))
 	}
 	resize(4)
-	brokertest.Eventually(t, "the queues", func() bool { _, queues := get(0); return queues == 4 })
+	brokertest.Eventually(t, "the queues", func() bool {
+		_, queues := get(0)
+		return queues == 4
+	})
 	resize(9)
 	if waits, queues := get(0); waits || queues != 4 {
 		t.Errorf("fetched just now: waits %t, %d queues", waits, queues)
 	}
-	brokertest.Eventually(t, "the current queues after an hour", func() bool { waits, queues := get(time.Hour); return waits && queues == 9 })
+	brokertest.Eventually(t, "the current queues after an hour", func() bool {
+		waits, queues := get(time.Hour)
+		return waits && queues == 9
+	})
 	if waits, queues := get(40 * time.Second); waits || queues != 9 {
 		t.Errorf("fetched 40 s ago: waits %t, %d queues", waits, queues)
 	}
@@ -145,7 +151,8 @@ func TestChangeWhileRegistering(t *testing.T) {
 	l := &nameServerLink{registrar: n, wakeup: make(chan struct{}, 1)}
 	n.links = []*nameServerLink{l}
 	n.request = func(names []string) *protocol.Command {
-		if told = names; len(names) == 1 {
+		told = names
+		if len(names) == 1 {
 			n.RegisterTopics("Y")
 		}
 		return nil

@@ -78,7 +78,8 @@ func (c *ackCall) writeRecord(queue int32, due int64, tag string, what any) {
 		return
 	}
 	var res store.PutResult
-	if res.Status = c.record.build(c.p, queue, due, tag, what); res.Status == store.PutOK {
+	res.Status = c.record.build(c.p, queue, due, tag, what)
+	if res.Status == store.PutOK {
 		if c.detached {
 			res = c.p.Writer.Bridge().Append(&c.record.m)
 		} else {
@@ -159,7 +160,8 @@ func (c *ackCall) decodeTarget() (code protocol.ResponseCode, remark string) {
 	if err != nil {
 		return protocol.RespSystemError, err.Error()
 	}
-	if code, remark = c.resolveQueue(topic, group, queue, c.info.ReviveQueueID); code != protocol.RespSuccess {
+	code, remark = c.resolveQueue(topic, group, queue, c.info.ReviveQueueID)
+	if code != protocol.RespSuccess {
 		return code, remark
 	}
 	if first, end := c.p.Store.MinOffset(c.key.Topic, queue), c.p.Store.MaxOffset(c.key.Topic, queue); offset < first || offset >= end {
@@ -295,7 +297,8 @@ func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.Response
 func batchOffsets(a *protocol.BatchAck, first, end int64) (offsets []int64, ok bool) {
 	count := 0
 	for i, b := range a.BitSet {
-		if count += bits.OnesCount8(b); count > protocol.MaxPopMessages {
+		count += bits.OnesCount8(b)
+		if count > protocol.MaxPopMessages {
 			return nil, false
 		}
 		for ; b != 0; b &= b - 1 {

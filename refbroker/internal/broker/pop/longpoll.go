@@ -125,7 +125,8 @@ func (w *waitTable) hold(p poller, probe messageProbe, end time.Time, runs int) 
 	probe.attempt = strings.Clone(probe.attempt)
 	x := &waiter{poller: p}
 	w.mu.Lock()
-	if code = w.admit(QueueKey{probe.k, probe.queue}); code != protocol.RespSuccess {
+	code = w.admit(QueueKey{probe.k, probe.queue})
+	if code != protocol.RespSuccess {
 		w.mu.Unlock()
 		return code
 	}
@@ -200,7 +201,8 @@ func (w *waitTable) wakeAt(list *waitList, i int) {
 	if len(list.waiters) == 0 {
 		delete(w.lists, list.key)
 		for _, name := range list.topics {
-			if delete(w.topics[name], list); len(w.topics[name]) == 0 {
+			delete(w.topics[name], list)
+			if len(w.topics[name]) == 0 {
 				delete(w.topics, name)
 			}
 		}
@@ -269,7 +271,8 @@ func (w *waitTable) wakeFirst(list *waitList, matches func(*waiter) bool) {
 			continue
 		}
 		orphaned := x.poller.request().Conn.Closed()
-		if w.wakeAt(list, i); !orphaned {
+		w.wakeAt(list, i)
+		if !orphaned {
 			return
 		}
 	}

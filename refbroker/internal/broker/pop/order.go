@@ -179,7 +179,8 @@ func (o *orderInfoTable) setVisibleTime(k QueueKey, offset, popTime, at int64, s
 			p.NextVisible = map[int64]int64{}
 		}
 		p.NextVisible[offset], o.dirty = at, true
-		if p.Suspended &^= 1 << i; suspend {
+		p.Suspended &^= 1 << i
+		if suspend {
 			p.Suspended |= 1 << i
 		}
 		o.armTimer(k, p)

@@ -47,7 +47,8 @@ func (p *Processor) peek(r *remoting.Request) {
 	}
 	resp := r.Response()
 	resp.Header = &protocol.PopMessageResponseHeader{RestNum: c.rest}
-	if resp.Remark = store.Found.String(); c.body.messages == 0 {
+	resp.Remark = store.Found.String()
+	if c.body.messages == 0 {
 		c.body.release()
 		resp.Status, resp.Remark = protocol.RespPullNotFound, store.NoMessageInQueue.String()
 		r.Reply(resp)

@@ -268,7 +268,10 @@ func (a countingPoller) request() *remoting.Request { return &remoting.Request{C
 
 func (a countingPoller) filter() any { return a.calls }
 
-func (a countingPoller) matches(*store.Arrival) bool { *a.calls++; return false }
+func (a countingPoller) matches(*store.Arrival) bool {
+	*a.calls++
+	return false
+}
 
 // TestHeldPopsEvaluateFilterOnce: many requests wait with the same filter. For each message the filter
 // is evaluated only once.
@@ -279,7 +282,8 @@ func TestHeldPopsEvaluateFilterOnce(t *testing.T) {
 	for range 100 {
 		p.b.pop.heldPops.hold(countingPoller{&asked}, messageProbe{p: p.b.pop, k: protocol.TopicGroup{Topic: "T", Group: "G"}, queue: -1}, time.Now().Add(time.Hour), 1)
 	}
-	if p.b.pop.heldPops.arrived(&store.Arrival{Topic: "T", Offset: 1}); asked != 1 {
+	p.b.pop.heldPops.arrived(&store.Arrival{Topic: "T", Offset: 1})
+	if asked != 1 {
 		t.Errorf("asked %d times", asked)
 	}
 }

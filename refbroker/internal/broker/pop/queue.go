@@ -238,7 +238,8 @@ func (c *popCall) startOffset(k QueueKey, q *queueState, retry int32) int64 {
 func (p *Processor) applyReset(k QueueKey, q *queueState) (at int64, reset bool) {
 	q.order.Lock()
 	defer q.order.Unlock()
-	if at, reset = p.Offsets.TakeReset(k.TopicGroup, k.Queue); reset {
+	at, reset = p.Offsets.TakeReset(k.TopicGroup, k.Queue)
+	if reset {
 		p.orders.forget(k)
 		q.inFlight.Store(0)
 		p.Offsets.Commit(k.TopicGroup, k.Queue, at)
@@ -377,7 +378,8 @@ func (c *popCall) rewriteTopic(records []byte, info *protocol.PopInfo) {
 			c.props = protocol.AppendProperty(c.props, protocol.PropPopCK, protocol.UnsafeString(c.name))
 		}
 		m.Topic, m.Version, m.Properties = c.topic.TopicName, 0, protocol.UnsafeString(c.props)
-		if body.text = protocol.AppendMessage(body.text, &m); len(body.text) > from {
+		body.text = protocol.AppendMessage(body.text, &m)
+		if len(body.text) > from {
 			body.segments = append(body.segments, body.text[from:])
 		} else {
 			body.segments = append(body.segments, records[:n])

@@ -209,7 +209,8 @@ func (v *reviver) handleRecord(m *protocol.Message, at int64) {
 			break
 		}
 		p.BrokerName = cmp.Or(p.BrokerName, v.p.Config.Get().BrokerName)
-		if v.seen = max(v.seen, p.Due()-checkpointLead); v.byKey[p.key()] == nil {
+		v.seen = max(v.seen, p.Due()-checkpointLead)
+		if v.byKey[p.key()] == nil {
 			v.pending, v.byKey[p.key()] = append(v.pending, p), p
 			v.p.Metrics.CountReviveRead(tag, p.Group, p.Topic, v.queue)
 		}
@@ -542,7 +543,8 @@ func appendReviveKey(dst []byte, what any) []byte {
 		one[0] = v.StartOffset
 	case *protocol.PopAck:
 		topic, group, broker, queue, popTime = v.Topic, v.Group, v.BrokerName, v.QueueID, v.PopTime
-		if one[0] = v.AckOffset; len(v.AckOffsets) > 0 {
+		one[0] = v.AckOffset
+		if len(v.AckOffsets) > 0 {
 			offsets = v.AckOffsets
 		}
 	}

@@ -174,7 +174,8 @@ func TestReviveInParts(t *testing.T) {
 		if status := p.b.pop.putCheckpoint(&note, 0, &ck); status != store.PutOK {
 			t.Fatal(status)
 		}
-		if i -= 2; i >= 0 && i%2 == 0 { // two seconds after its own
+		i -= 2
+		if i >= 0 && i%2 == 0 { // two seconds after its own
 			note.build(p.b.pop, 0, 1, protocol.TagPopAck, &protocol.PopAck{
 				BrokerName: p.b.Name(), Group: "G", Topic: "T", AckOffset: i, StartOffset: i, PopTime: begun + i*1000,
 			})

@@ -124,7 +124,8 @@ func (h *heldPulls) add(c *pullCall, wait time.Duration, key *queueKey) {
 		return
 	}
 	h.count.Add(1)
-	if c.slot = -1; key != nil {
+	c.slot = -1
+	if key != nil {
 		c.slot = len(h.queues[*key])
 		h.queues[*key] = append(h.queues[*key], c)
 	}
@@ -147,7 +148,8 @@ func (h *heldPulls) remove(c *pullCall) {
 	last := len(waiting) - 1
 	waiting[c.slot], waiting[last].slot = waiting[last], c.slot
 	waiting[last] = nil
-	if h.queues[key] = waiting[:last]; last == 0 {
+	h.queues[key] = waiting[:last]
+	if last == 0 {
 		delete(h.queues, key)
 	}
 }

@@ -201,7 +201,8 @@ func (c *pullCall) resolveSubscription() (protocol.ResponseCode, string) {
 	cfg := c.p.Config.Get()
 	c.sql = meta.SQLFilter{Topic: h.Topic, Filters: c.p.Filters, ForRetry: cfg.FilterSupportRetry}
 	if h.SysFlag&protocol.PullSubscription != 0 {
-		if c.sub = c.p.Clients.InlineSubscription(c.key, h.Subscription, h.ExpressionType); c.sub == nil {
+		c.sub = c.p.Clients.InlineSubscription(c.key, h.Subscription, h.ExpressionType)
+		if c.sub == nil {
 			return protocol.RespSubscriptionParseFailed, "parse the consumer's subscription failed"
 		}
 		c.sql.Data = c.sub.InlineFilter
@@ -239,7 +240,8 @@ func (c *pullCall) resolveFilter() (protocol.ResponseCode, string) {
 	if meta.IsTagType(c.sub.ExpressionType) {
 		return protocol.RespSuccess, ""
 	}
-	switch c.sql.Data = c.p.Filters.Get(c.h.Topic, c.h.ConsumerGroup); {
+	c.sql.Data = c.p.Filters.Get(c.h.Topic, c.h.ConsumerGroup)
+	switch {
 	case c.sql.Data == nil:
 		return protocol.RespFilterDataNotExist, "The broker's consumer filter data is not exist!Your expression may be wrong!"
 	case c.sql.Data.ClientVersion < c.h.SubVersion:

@@ -54,7 +54,8 @@ func TestCommitDuringPull(t *testing.T) {
 	})
 	var res store.GetResult
 	defer res.Release()
-	if c.read(&res); res.Messages != 1 || committed.Query(k, 0) != 5 {
+	c.read(&res)
+	if res.Messages != 1 || committed.Query(k, 0) != 5 {
 		t.Errorf("after a pull of %d messages the group is at %d, want 5", res.Messages, committed.Query(k, 0))
 	}
 }

@@ -21,7 +21,8 @@ func (c *pullCall) toPart() (protocol.ResponseCode, string) {
 		return protocol.RespSuccess, ""
 	}
 	c.logical, c.history = h.QueueID, statictopic.LedHistory(&m.Mapping, h.QueueID)
-	if c.part = c.history.At(h.QueueOffset); c.part == nil {
+	c.part = c.history.At(h.QueueOffset)
+	if c.part == nil {
 		return meta.NotLeader(m, h.QueueID)
 	}
 	if c.history.At(h.CommitOffset) == c.part {
@@ -109,7 +110,8 @@ func (p *Processor) resolveHistory(r *remoting.Request, topic string, queue int3
 	if t == nil || t.Mapping == nil || meta.PhysicalOnly(r.Fields) {
 		return nil, true
 	}
-	if h = statictopic.LedHistory(&t.Mapping.Mapping, queue); h.At(0) == nil {
+	h = statictopic.LedHistory(&t.Mapping.Mapping, queue)
+	if h.At(0) == nil {
 		r.Error(meta.NotLeader(t.Mapping, queue))
 		return nil, false
 	}
@@ -163,7 +165,8 @@ func (p *Processor) queryPart(query *offsetQuery, topic string, part *statictopi
 	cmd := protocol.NewRequest(query.code, &protocol.TopicQueueRequestHeader{Topic: topic, QueueID: part.QueueID})
 	if query.code == protocol.CodeSearchOffsetByTimestamp {
 		h := &protocol.SearchOffsetRequestHeader{Topic: topic, QueueID: part.QueueID, Timestamp: query.ms, BoundaryType: "LOWER"}
-		if cmd.Header = h; query.upper {
+		cmd.Header = h
+		if query.upper {
 			h.BoundaryType = "UPPER"
 		}
 	}

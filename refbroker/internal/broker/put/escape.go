@@ -136,7 +136,8 @@ func (w *Writer) remoteQueue(ctx context.Context, topic string) (addr string, qu
 		return "", 0, err
 	}
 	all, near := w.Routes.OtherMasters(route)
-	if addr, queue = w.Routes.WritableQueue(near, topic, route); addr == "" && w.Config.Get().EnableRemoteEscape {
+	addr, queue = w.Routes.WritableQueue(near, topic, route)
+	if addr == "" && w.Config.Get().EnableRemoteEscape {
 		addr, queue = w.Routes.WritableQueue(all, topic, route)
 	}
 	return addr, queue, nil

@@ -226,7 +226,8 @@ func (c *TimerRequest) Divert(
 	case at <= now:
 		return properties, 0, store.PutOK
 	}
-	if out = t.SlotBefore(at); t.IsCongested(out) {
+	out = t.SlotBefore(at)
+	if t.IsCongested(out) {
 		return properties, 0, store.WheelTimerFlowControl
 	}
 	var digits [20]byte

@@ -170,7 +170,8 @@ func (i *Identity) CheckStore(s *store.Store, cfg *config.Config) error {
 	if i.id.Load() != 0 && !s.StoppedCleanly() {
 		i.unverified.Store(true)
 	}
-	if i.trustedEnd = store.NoLimit; i.id.Load() != 0 && acksNeedTwoCopies(cfg) && s.DamagedUntil() > s.ConfirmOffset() {
+	i.trustedEnd = store.NoLimit
+	if i.id.Load() != 0 && acksNeedTwoCopies(cfg) && s.DamagedUntil() > s.ConfirmOffset() {
 		i.trustedEnd = max(s.ConfirmOffset()-1, 0) // minus 1, so that this replica loses a tie
 		i.unverified.Store(true)
 	}

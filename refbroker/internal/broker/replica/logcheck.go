@@ -237,7 +237,8 @@ func (c *logCheck) catchUp(ctx context.Context, master *protocol.MasterInfo, mem
 		if err != nil {
 			return err
 		}
-		if c.goal, c.epoch = new(positionOf(log)), master.MasterEpoch; c.hasCaughtUp() {
+		c.goal, c.epoch = new(positionOf(log)), master.MasterEpoch
+		if c.hasCaughtUp() {
 			return nil
 		}
 	}

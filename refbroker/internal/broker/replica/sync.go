@@ -91,7 +91,10 @@ func (s *slaveSync) progressTables() []progressTable {
 }
 
 func applyJSON[T any](apply func(*T)) func([]byte) error {
-	return withJSON(func(table *T) error { apply(table); return nil })
+	return withJSON(func(table *T) error {
+		apply(table)
+		return nil
+	})
 }
 
 func withJSON[T any](apply func(*T) error) func([]byte) error {
@@ -366,7 +369,8 @@ func (t *pagedTable[T]) fetchPages(ctx context.Context, c peers.Client, addr str
 			return err
 		}
 		before := have
-		if have = t.len(&table); have >= total {
+		have = t.len(&table)
+		if have >= total {
 			t.apply(&table)
 			return nil
 		}

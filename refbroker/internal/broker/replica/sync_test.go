@@ -57,7 +57,10 @@ func TestForeignMaster(t *testing.T) {
 			brokertest.AsSlave(c)
 			c.BrokerClusterName, c.HaMasterAddress = "another", master.b.role.HAAddr()
 		}),
-		startPeer(t, brokertest.WithNameServer(names, func(c *config.Config) { brokertest.AsSlave(c); c.BrokerName = "gone" })),
+		startPeer(t, brokertest.WithNameServer(names, func(c *config.Config) {
+			brokertest.AsSlave(c)
+			c.BrokerName = "gone"
+		})),
 	}
 	for _, slave := range slaves {
 		brokertest.Eventually(t, "the word that the master is another group's", func() bool {

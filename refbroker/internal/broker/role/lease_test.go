@@ -75,11 +75,13 @@ func TestExpiredLease(t *testing.T) {
 		if !answered() || l.Valid() {
 			t.Error("the lease is back without a question")
 		}
-		if l.Confirm(sentAt); l.Valid() {
+		l.Confirm(sentAt)
+		if l.Valid() {
 			t.Error("a response from before the pause brought it back")
 		}
 		time.Sleep(time.Second)
-		if l.Confirm(time.Now()); !l.Valid() {
+		l.Confirm(time.Now())
+		if !l.Valid() {
 			t.Error("the controllers confirmed it, and it does not hold")
 		}
 		if answered() {
@@ -87,7 +89,8 @@ func TestExpiredLease(t *testing.T) {
 		}
 
 		l.BeforeHeartbeat(time.Second) // whether it is answered or not
-		if time.Sleep(950 * time.Millisecond); l.Valid() {
+		time.Sleep(950 * time.Millisecond)
+		if l.Valid() {
 			t.Error("a shorter life does not count")
 		}
 	})

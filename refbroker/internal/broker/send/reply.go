@@ -43,7 +43,8 @@ func (c *replyCall) prepare() (code protocol.ResponseCode, remark string) {
 	if len(c.r.Body) == 0 {
 		return protocol.RespSystemError, "the message has no body"
 	}
-	if code, remark = c.resolve(); code != protocol.RespSuccess {
+	code, remark = c.resolve()
+	if code != protocol.RespSuccess {
 		return code, remark
 	}
 	c.initMessage(&c.m)

@@ -246,7 +246,8 @@ func (c *sendCall) putOne() (protocol.ResponseCode, string) {
 	}
 	m.Properties = protocol.UnsafeString(c.text)
 	c.out.TransactionID = c.props.UniqKey
-	if c.res = c.p.Store.BeginAppendInline(m); c.res.MustDispatch {
+	c.res = c.p.Store.BeginAppendInline(m)
+	if c.res.MustDispatch {
 		c.r.Conn.AfterResponses(c.p.Deliver)
 	}
 	return c.storeResult()
@@ -488,14 +489,16 @@ func (c *sendCall) toPart() (protocol.ResponseCode, string) {
 	if meta.PhysicalOnly(c.r.Fields) {
 		return protocol.RespSuccess, ""
 	}
-	if c.pinMapping(); c.mapping == nil { // the topic was deleted meanwhile
+	c.pinMapping()
+	if c.mapping == nil { // the topic was deleted meanwhile
 		return protocol.RespTopicNotExist, meta.NoTopicRemark(c.h.Topic)
 	}
 	c.logical = c.h.QueueID
 	history := statictopic.LedHistory(&c.mapping.Mapping, c.logical)
 	if c.logical < 0 {
 		for id := range c.mapping.HostedQueues {
-			if history = statictopic.LedHistory(&c.mapping.Mapping, id); history != nil {
+			history = statictopic.LedHistory(&c.mapping.Mapping, id)
+			if history != nil {
 				c.logical = id
 				break
 			}
@@ -516,7 +519,8 @@ func (c *sendCall) pinMapping() {
 	for c.topic != nil && c.topic.Mapping != nil {
 		m := c.topic.Mapping
 		m.AddPendingSends(1)
-		if c.topic = c.p.Topics.Get(c.h.Topic); c.topic != nil && c.topic.Mapping == m {
+		c.topic = c.p.Topics.Get(c.h.Topic)
+		if c.topic != nil && c.topic.Mapping == m {
 			c.mapping, c.counted = m, m
 			return
 		}

@@ -198,7 +198,8 @@ func (c *checkRun) readOp(record []byte) error {
 // markPassed records that the check has passed an ended half message.
 func (c *checkRun) markPassed(at, by int64) {
 	delete(c.removed, at)
-	if c.remaining[by]--; c.remaining[by] == 0 {
+	c.remaining[by]--
+	if c.remaining[by] == 0 {
 		c.done = append(c.done, by)
 	}
 }

@@ -211,7 +211,8 @@ func (c *endCall) endOnce(half *protocol.Message) (res *store.PutResult, code pr
 		return &store.PutResult{End: c.s.Store.MaxPhysical(), Pending: true}, protocol.RespSuccess, ""
 	}
 	if c.h.CommitOrRollback == protocol.SysFlagCommit {
-		if res, code, remark = c.s.commit(half, c.h.CommitLogOffset); code != protocol.RespSuccess {
+		res, code, remark = c.s.commit(half, c.h.CommitLogOffset)
+		if code != protocol.RespSuccess {
 			return nil, code, remark
 		}
 	}

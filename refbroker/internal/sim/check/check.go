@@ -277,8 +277,11 @@ func (c *checker) each(kinds ...history.OpKind) iter.Seq2[*history.Op, history.M
 func (c *checker) anomaly(kind Kind, excuse Rule, format string, args ...any) {
 	if excuse != "" && !c.Config.IsRecommended() {
 		c.report.Excused[Excuse(fmt.Sprintf("%s by %q", kind, excuse))]++
-	} else if c.reported[kind]++; c.reported[kind] <= maxPerKind {
-		c.report.Violations = append(c.report.Violations, Violation{kind, fmt.Sprintf(format, args...)})
+	} else {
+		c.reported[kind]++
+		if c.reported[kind] <= maxPerKind {
+			c.report.Violations = append(c.report.Violations, Violation{kind, fmt.Sprintf(format, args...)})
+		}
 	}
 }
 

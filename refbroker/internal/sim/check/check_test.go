@@ -168,29 +168,57 @@ func TestPromises(t *testing.T) {
 	}{
 		{"no fault", false, func(*run) {}},
 		{"kill of all", false, func(r *run) { r.fault(kill, 10.5, "abc") }},
-		{"kill of all with a transient pool", true, func(r *run) { r.Config.TransientPool = true; r.fault(kill, 10.5, "abc") }},
+		{"kill of all with a transient pool", true, func(r *run) {
+			r.Config.TransientPool = true
+			r.fault(kill, 10.5, "abc")
+		}},
 		{"power cut of all", true, func(r *run) { r.fault(powerCut, 10.5, "abc") }},
 		{"power cut of all before the send", false, func(r *run) { r.fault(powerCut, 7, "abc") }},
 		{"power cut of all after the flush", false, func(r *run) { r.fault(powerCut, 12, "abc") }},
-		{"a pause delays the flush", true, func(r *run) { r.fault(history.Pause, 10.5, "abc"); r.fault(powerCut, 13, "abc") }},
-		{"power cut of all with SYNC_FLUSH", false, func(r *run) { r.Config.SyncFlush = true; r.fault(powerCut, 10.5, "abc") }},
+		{"a pause delays the flush", true, func(r *run) {
+			r.fault(history.Pause, 10.5, "abc")
+			r.fault(powerCut, 13, "abc")
+		}},
+		{"power cut of all with SYNC_FLUSH", false, func(r *run) {
+			r.Config.SyncFlush = true
+			r.fault(powerCut, 10.5, "abc")
+		}},
 		{"one member is spared", false, func(r *run) { r.fault(powerCut, 10.5, "ab") }},
 		{"all members are erased", true, func(r *run) {
 			r.elect(5, "a", "ab")
 			r.fault(powerCut, 10.5, "a")
 			r.damage(history.BitFlip, history.CommitLog, 50, "b")
 		}},
-		{"too few members", false, func(r *run) { r.Config.MinInSyncReplicas = 2; r.elect(5, "a", "a"); r.fault(powerCut, 10.5, "a") }},
-		{"failover with all acks", false, func(r *run) { r.elect(11, "b", "b"); r.elect(50, "a", "abc") }},
-		{"failover with one ack", true, func(r *run) { r.Config.AllAck = false; r.elect(11, "b", "b"); r.elect(50, "a", "abc") }},
-		{"late failover with one ack", false, func(r *run) { r.Config.AllAck = false; r.elect(20, "b", "b"); r.elect(50, "a", "abc") }},
+		{"too few members", false, func(r *run) {
+			r.Config.MinInSyncReplicas = 2
+			r.elect(5, "a", "a")
+			r.fault(powerCut, 10.5, "a")
+		}},
+		{"failover with all acks", false, func(r *run) {
+			r.elect(11, "b", "b")
+			r.elect(50, "a", "abc")
+		}},
+		{"failover with one ack", true, func(r *run) {
+			r.Config.AllAck = false
+			r.elect(11, "b", "b")
+			r.elect(50, "a", "abc")
+		}},
+		{"late failover with one ack", false, func(r *run) {
+			r.Config.AllAck = false
+			r.elect(20, "b", "b")
+			r.elect(50, "a", "abc")
+		}},
 		{"unclean election", true, func(r *run) {
 			r.Config.UncleanElection = true
 			r.elect(5, "a", "a")
 			r.elect(11, "b", "b")
 			r.elect(50, "a", "abc")
 		}},
-		{"unclean election that nobody allowed", false, func(r *run) { r.elect(5, "a", "a"); r.elect(11, "b", "b"); r.elect(50, "a", "abc") }},
+		{"unclean election that nobody allowed", false, func(r *run) {
+			r.elect(5, "a", "a")
+			r.elect(11, "b", "b")
+			r.elect(50, "a", "abc")
+		}},
 		{"unclean election by the operator", true, func(r *run) {
 			r.fault(history.ElectUnclean, 10.5, "abc")
 			r.elect(5, "a", "a")
@@ -209,15 +237,28 @@ func TestPromises(t *testing.T) {
 			r.elect(11, "b", "ab")
 			r.elect(50, "a", "abc")
 		}},
-		{"ASYNC_MASTER is erased", true, func(r *run) { r.configure(history.AsyncMaster, 1); r.fault(powerCut, 10.5, "a") }},
-		{"its slaves are erased", false, func(r *run) { r.configure(history.AsyncMaster, 1); r.fault(powerCut, 10.5, "bc") }},
-		{"SYNC_MASTER is erased", false, func(r *run) { r.configure(history.SyncMaster, 2); r.fault(powerCut, 10.5, "a") }},
-		{"with a slave", true, func(r *run) { r.configure(history.SyncMaster, 2); r.fault(powerCut, 10.5, "ac") }},
+		{"ASYNC_MASTER is erased", true, func(r *run) {
+			r.configure(history.AsyncMaster, 1)
+			r.fault(powerCut, 10.5, "a")
+		}},
+		{"its slaves are erased", false, func(r *run) {
+			r.configure(history.AsyncMaster, 1)
+			r.fault(powerCut, 10.5, "bc")
+		}},
+		{"SYNC_MASTER is erased", false, func(r *run) {
+			r.configure(history.SyncMaster, 2)
+			r.fault(powerCut, 10.5, "a")
+		}},
+		{"with a slave", true, func(r *run) {
+			r.configure(history.SyncMaster, 2)
+			r.fault(powerCut, 10.5, "ac")
+		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRun()
 			r.lose("abc")
-			if c.prepare(r); c.excused {
+			c.prepare(r)
+			if c.excused {
 				wantKinds(t, r, nil, []Kind{Lost})
 			} else {
 				wantKinds(t, r, []Kind{Lost}, nil)
@@ -245,7 +286,10 @@ func TestRules(t *testing.T) {
 		kind           Kind
 		breach, excuse func(r *run)
 	}{
-		{"only on slaves", Conflict, func(r *run) { r.dropFirst("a"); r.configure(history.SyncMaster, 2) }, flip(history.CommitLog, 50, "a")},
+		{"only on slaves", Conflict, func(r *run) {
+			r.dropFirst("a")
+			r.configure(history.SyncMaster, 2)
+		}, flip(history.CommitLog, 50, "a")},
 		{"two messages at one offset", Conflict, func(r *run) {
 			unknownSend(r)
 			r.op(history.Pull, 21, "a", at(3, 1))
@@ -261,20 +305,32 @@ func TestRules(t *testing.T) {
 			r.configure(history.AsyncMaster, 1)
 			r.hold("b", 1, 3, 2)
 		}, fault(history.PowerCut, 21, "a")},
-		{"stored twice", Duplicate, func(r *run) { r.hold("abc", 1, 2, 1); flip(history.CommitLog, 50, "a")(r) }, nil},
-		{"in a queue", Reordered, func(r *run) { r.hold("abc", 2, 1); r.Ops[0].Messages[0].Offset, r.Ops[1].Messages[0].Offset = 1, 0 }, nil},
+		{"stored twice", Duplicate, func(r *run) {
+			r.hold("abc", 1, 2, 1)
+			flip(history.CommitLog, 50, "a")(r)
+		}, nil},
+		{"in a queue", Reordered, func(r *run) {
+			r.hold("abc", 2, 1)
+			r.Ops[0].Messages[0].Offset, r.Ops[1].Messages[0].Offset = 1, 0
+		}, nil},
 		{"for a group", Reordered, func(r *run) {
 			r.Ops[0].Messages[0].Key, r.Ops[1].Messages[0].Key, r.Ops[2].Start = "k", "k", seconds(104)
 		}, nil},
 		{"never elected", TwoMasters, func(r *run) { r.Ops[0].Addr = "b" }, nil},
-		{"deposed", TwoMasters, func(r *run) { r.elect(5, "b", "abc"); r.Ops[0].Addr = "b" }, nil},
+		{"deposed", TwoMasters, func(r *run) {
+			r.elect(5, "b", "abc")
+			r.Ops[0].Addr = "b"
+		}, nil},
 		{"deposed by the operator", TwoMasters, func(r *run) {
 			r.fault(history.ElectMaster, 97, "b")
 			r.elect(98, "b", "abc")
 			r.Ops[0].Addr, r.Ops[0].Start, r.Ops[0].End = "b", seconds(99), seconds(99.1)
 		}, func(r *run) { r.Config.AllAck = false }},
 		{"never sent", AbortedRead, func(r *run) { r.op(history.Pull, 21, "a", at(3, 1)) }, nil},
-		{"rejected", AbortedRead, func(r *run) { r.op(history.Send, 20, "a", at(3, 2)).Outcome = history.Fail; r.hold("abc", 1, 2, 3) }, nil},
+		{"rejected", AbortedRead, func(r *run) {
+			r.op(history.Send, 20, "a", at(3, 2)).Outcome = history.Fail
+			r.hold("abc", 1, 2, 3)
+		}, nil},
 		{"rolled back", Uncommitted, func(r *run) {
 			r.sendIndirect(0, true)
 			r.op(history.Rollback, 21, "a", at(3, 0))
@@ -285,7 +341,10 @@ func TestRules(t *testing.T) {
 			r.op(history.Commit, 106, "a", at(3, 0))
 			r.deliverIndirect(105)
 		}, nil},
-		{"timer", Early, func(r *run) { r.sendIndirect(107, false); r.deliverIndirect(105) }, func(r *run) {
+		{"timer", Early, func(r *run) {
+			r.sendIndirect(107, false)
+			r.deliverIndirect(105)
+		}, func(r *run) {
 			r.fault(history.ClockJump, 50, "a")
 			r.Faults[0].Jump = time.Minute
 		}},
@@ -294,7 +353,10 @@ func TestRules(t *testing.T) {
 			flip(history.CommitLog, 15, "a")(r)
 		}, nil},
 		{"in a pull", Skipped, func(r *run) { r.op(history.Pull, 102, "a", at(2, 1)).Offset = 0 }, flip(history.CommitLog, 15, "a")},
-		{"in a log", Skipped, func(r *run) { unknownSend(r); r.Replicas[1].Messages = append(r.Replicas[1].Messages, at(3, 5)) }, nil},
+		{"in a log", Skipped, func(r *run) {
+			unknownSend(r)
+			r.Replicas[1].Messages = append(r.Replicas[1].Messages, at(3, 5))
+		}, nil},
 		{"invisible", Redelivered, func(r *run) {
 			r.op(history.Pop, 20, "a", at(1, 0))
 			r.op(history.Pop, 24, "a", at(1, 0))
@@ -328,7 +390,10 @@ func TestRules(t *testing.T) {
 			r.configure(history.AsyncMaster, 1)
 			r.Replicas[2].Messages = r.Replicas[2].Messages[1:]
 		}, fault(history.Kill, 9, "c")},
-		{"after damage", Lagging, func(r *run) { r.dropFirst("c"); flip(history.CommitLog, 50, "c")(r) }, nil},
+		{"after damage", Lagging, func(r *run) {
+			r.dropFirst("c")
+			flip(history.CommitLog, 50, "c")(r)
+		}, nil},
 	} {
 		t.Run(string(c.kind)+"/"+c.name, func(t *testing.T) {
 			r := newRun()

@@ -179,7 +179,8 @@ func (c *checker) hasUncleanMaster(r record) bool {
 			continue
 		}
 		allowed := c.Config.UncleanElection || occurs(c.Faults, previous, s.At, history.ElectUnclean)
-		if previous = s.At; !allowed || s.At < since {
+		previous = s.At
+		if !allowed || s.At < since {
 			continue
 		}
 		if !slices.Contains(before.InSync, s.Master) && s.At <= c.replicated(r) || c.isErased(c.brokers[s.Master], r) {

@@ -121,7 +121,8 @@ func (m *Machine) SetClockOffset(d time.Duration) {
 func (m *Machine) FillDisk() (undo func()) {
 	return m.impair(func(sign int) {
 		space := int64(vfstest.DefaultSpace)
-		if m.faults.full += sign; m.faults.full > 0 {
+		m.faults.full += sign
+		if m.faults.full > 0 {
 			space = m.disk.Used()
 		}
 		m.disk.SetSpace(space)

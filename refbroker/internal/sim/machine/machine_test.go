@@ -55,7 +55,8 @@ func TestFailedStart(t *testing.T) {
 	withMachine(t, 1, func(t *testing.T, m *Machine) {
 		undo := m.FillDisk()
 		p := m.Start(func(env Env) (io.Closer, error) { return nil, vfs.WriteFile(env.FS, "/f", []byte("x"), true) })
-		if <-p.Ended(); !errors.Is(p.Err(), syscall.ENOSPC) {
+		<-p.Ended()
+		if !errors.Is(p.Err(), syscall.ENOSPC) {
 			t.Errorf("on a full disk: %v", p.Err())
 		}
 		undo()

@@ -162,7 +162,8 @@ func (p *Process) beforeDiskOp(op vfstest.Op, _ string) (err error) {
 	}
 	var latency time.Duration
 	p.ifAlive(func() {
-		if p.opsLeft--; p.opsLeft == 0 {
+		p.opsLeft--
+		if p.opsLeft == 0 {
 			p.dieInDiskOp()
 			return
 		}

@@ -42,7 +42,10 @@ func trace(t *testing.T, seed uint64, collect bool) string {
 		for i := range 40 {
 			byAddress[new(int)], byName[fmt.Sprint(i)] = i, i
 			wg.Add(1)
-			context.AfterFunc(ctx, func() { record("canceled", i); wg.Done() })
+			context.AfterFunc(ctx, func() {
+				record("canceled", i)
+				wg.Done()
+			})
 			wg.Go(func() {
 				next, stop := iter.Pull(slices.Values([]int{1, 2, 3}))
 				defer stop()
@@ -127,7 +130,10 @@ func TestPauseHoldsGoroutinesAndTimers(t *testing.T) {
 		start, p := time.Now(), New()
 		var slept, fired, outside time.Duration
 		p.Run(func() {
-			go func() { time.Sleep(2 * time.Second); slept = time.Since(start) }()
+			go func() {
+				time.Sleep(2 * time.Second)
+				slept = time.Since(start)
+			}()
 			time.AfterFunc(2*time.Second, func() { fired = time.Since(start) })
 			(*Process)(nil).Run(func() { time.AfterFunc(2*time.Second, func() { outside = time.Since(start) }) })
 		})

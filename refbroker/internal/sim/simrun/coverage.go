@@ -65,7 +65,8 @@ func findGaps(path string, blocks []cover.ProfileBlock) (*fileCoverage, error) {
 	}
 	c := &fileCoverage{source: string(source), file: fset.File(syntax.Pos())}
 	for _, b := range blocks {
-		if c.statements += b.NumStmt; b.Count > 0 {
+		c.statements += b.NumStmt
+		if b.Count > 0 {
 			c.reachedStatements += b.NumStmt
 			c.reached = append(c.reached, c.file.LineStart(b.StartLine)+token.Pos(b.StartCol-1))
 		}

@@ -41,13 +41,17 @@ func findDefects() error {
 	slots, selected := make(chan struct{}, *workers), 0
 	var wg sync.WaitGroup
 	for i, d := range defect.All {
-		if searches[i], errs[i] = loadSearch(d, program); errs[i] != nil {
+		searches[i], errs[i] = loadSearch(d, program)
+		if errs[i] != nil {
 			continue
 		}
 		if ok, _ := path.Match(*defects, d.Name); ok { // a bad pattern selects nothing
 			selected++
 			slots <- struct{}{}
-			wg.Go(func() { errs[i] = searches[i].run(d); <-slots })
+			wg.Go(func() {
+				errs[i] = searches[i].run(d)
+				<-slots
+			})
 		}
 	}
 	wg.Wait()
@@ -88,7 +92,8 @@ func (s *search) run(d defect.Defect) error {
 		if err != nil {
 			return err
 		}
-		if s.Runs, s.Found = s.Runs+1, v.Kind; s.Found != "" {
+		s.Runs, s.Found = s.Runs+1, v.Kind
+		if s.Found != "" {
 			fmt.Printf("%s: seed %d: %v\n", d.Name, s.Seed, v)
 		}
 		text, _ := json.Marshal(s) // cannot fail for this type

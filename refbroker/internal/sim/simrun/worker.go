@@ -174,7 +174,8 @@ func serveRequests(t *testing.T) (err error) {
 func enforceLimits(started *atomic.Int64) {
 	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	for range time.Tick(200 * time.Millisecond) {
-		if metrics.Read(heap); heap[0].Value.Uint64() > maxHeap {
+		metrics.Read(heap)
+		if heap[0].Value.Uint64() > maxHeap {
 			panic("the scenario uses too much memory")
 		}
 		if cpuTime()-time.Duration(started.Load()) > maxCPU {

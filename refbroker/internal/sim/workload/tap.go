@@ -98,7 +98,8 @@ func (w *Workload) record(op *history.Op) {
 	if w.drained && op.Kind == history.Send && op.Outcome == history.OK { // it may have been stored after the replicas were read
 		op.Outcome = history.Unknown
 	}
-	if op.End = w.now(); len(op.Messages) > 0 || op.Kind == history.CommitOffset || op.Kind == history.QueryOffset {
+	op.End = w.now()
+	if len(op.Messages) > 0 || op.Kind == history.CommitOffset || op.Kind == history.QueryOffset {
 		w.History.Ops = append(w.History.Ops, *op)
 	}
 }
@@ -163,7 +164,8 @@ func (c *tappedConn) describeSend(op *history.Op, cmd *protocol.Command) error {
 	op.Kind, op.Queue = history.Send, c.queue(h.Topic, h.QueueID)
 	add := func(_ int32, body []byte, properties string) error {
 		m := c.w.sent[idOf(body)-1]
-		if m.Queue = op.Queue; m.Key != "" {
+		m.Queue = op.Queue
+		if m.Key != "" {
 			m.Key = fmt.Sprintf("%s:%v", c.client, m.Queue)
 		}
 		if key, ok := protocol.Property(properties, protocol.PropUniqKey); ok {

@@ -146,7 +146,8 @@ func (x *Index) nextName() string {
 		return path
 	}
 	n, _ := strconv.ParseInt(filepath.Base(last.path), 10, 64) // Load accepts only numbers
-	if path = filepath.Join(x.opt.Dir, fmt.Sprintf("%017d", n+1)); path > last.path {
+	path = filepath.Join(x.opt.Dir, fmt.Sprintf("%017d", n+1))
+	if path > last.path {
 		return path
 	}
 	return last.path + "0"
@@ -186,7 +187,8 @@ func (x *Index) Add(m *protocol.Message, prefix int32, uniqKey, keys string) err
 	}
 	for keys != "" {
 		var key string
-		if key, keys, _ = strings.Cut(keys, " "); key == "" {
+		key, keys, _ = strings.Cut(keys, " ")
+		if key == "" {
 			continue
 		}
 		if err := x.addKey(&n, prefix, key, m); err != nil {

@@ -396,7 +396,10 @@ func (d *Disk) persistDir(dir *node) {
 		}
 	}
 	i := -1
-	d.persistNames(func(*nameChange) bool { i++; return picked[i] })
+	d.persistNames(func(*nameChange) bool {
+		i++
+		return picked[i]
+	})
 }
 
 func (d *Disk) find(path string) (*node, error) {
@@ -405,7 +408,8 @@ func (d *Disk) find(path string) (*node, error) {
 		if !n.isDir() {
 			return nil, syscall.ENOTDIR
 		}
-		if n = n.names[name]; n == nil {
+		n = n.names[name]
+		if n == nil {
 			return nil, fs.ErrNotExist
 		}
 	}

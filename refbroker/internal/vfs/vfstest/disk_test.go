@@ -342,10 +342,12 @@ func TestFailedSyncIsForgotten(t *testing.T) {
 			}
 		}
 		killed := d.Clone()
-		if killed.Kill(); summary(killed) == "f=0" {
+		killed.Kill()
+		if summary(killed) == "f=0" {
 			dropped++
 		}
-		if d.CrashHard(); summary(d) == "f=0" {
+		d.CrashHard()
+		if summary(d) == "f=0" {
 			lost++
 		}
 	}

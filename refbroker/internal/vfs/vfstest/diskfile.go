@@ -349,7 +349,8 @@ func (d *Disk) spaceFor(n *node, off, count int64) int64 {
 		if i, found := n.search(p * pageSize); found && n.pages[i].allocated {
 			continue
 		}
-		if left -= pageSize; left < 0 {
+		left -= pageSize
+		if left < 0 {
 			return max(p*pageSize-off, 0)
 		}
 	}
@@ -420,7 +421,8 @@ func (f *diskFile) NextData(off int64) (at int64, err error) {
 	err = f.readOp("seek", func() error {
 		first, _ := f.node.search(off)
 		for _, p := range f.node.pages[first:] {
-			if at = max(off, p.offset); at < f.node.size && p.cache != nil {
+			at = max(off, p.offset)
+			if at < f.node.size && p.cache != nil {
 				return nil
 			}
 		}
@@ -437,7 +439,10 @@ func (f *diskFile) DropCache() error {
 }
 
 func (f *diskFile) Size() (size int64, err error) {
-	err = f.readOp("stat", func() error { size = f.node.size; return nil })
+	err = f.readOp("stat", func() error {
+		size = f.node.size
+		return nil
+	})
 	return size, err
 }
 

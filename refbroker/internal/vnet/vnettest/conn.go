@@ -118,7 +118,8 @@ func (c *conn) receive(b []byte, now instant) (int, error) {
 		s := &c.segments[0]
 		part := min(s.size, len(b)-size)
 		size += part
-		if s.size -= part; s.size == 0 {
+		s.size -= part
+		if s.size == 0 {
 			c.segments = slices.Delete(c.segments, 0, 1)
 		}
 	}
@@ -184,7 +185,8 @@ func (c *conn) send(s segment, now instant) {
 	if c.reachesPeer() && now-minRTO < c.unackedSince {
 		s.arrival = now + c.net.transit(c.link)
 	}
-	if c.peer.segments = append(c.peer.segments, s); len(c.peer.segments) == 1 {
+	c.peer.segments = append(c.peer.segments, s)
+	if len(c.peer.segments) == 1 {
 		c.peer.scheduleReader()
 	}
 	if c.unackedSince == never {

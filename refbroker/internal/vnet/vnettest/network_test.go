@@ -62,10 +62,23 @@ func TestStreamUnderFaults(t *testing.T) {
 		end      error // nil: EOF
 		min, max time.Duration
 	}{
-		{"close", func(p *pair) { p.write(p.server, "ab"); p.server.Close() }, "ab", nil, 0, s},
-		{"kill", func(p *pair) { p.write(p.server, "ab"); p.b.Close() }, "ab", nil, 0, s},
-		{"kill with unread data", func(p *pair) { p.write(p.client, "x"); time.Sleep(s); p.b.Close() }, "", syscall.ECONNRESET, s, 2 * s},
-		{"reset", func(p *pair) { p.write(p.server, "ab"); p.Reset(ipB, ipA) }, "", syscall.ECONNRESET, 0, 0},
+		{"close", func(p *pair) {
+			p.write(p.server, "ab")
+			p.server.Close()
+		}, "ab", nil, 0, s},
+		{"kill", func(p *pair) {
+			p.write(p.server, "ab")
+			p.b.Close()
+		}, "ab", nil, 0, s},
+		{"kill with unread data", func(p *pair) {
+			p.write(p.client, "x")
+			time.Sleep(s)
+			p.b.Close()
+		}, "", syscall.ECONNRESET, s, 2 * s},
+		{"reset", func(p *pair) {
+			p.write(p.server, "ab")
+			p.Reset(ipB, ipA)
+		}, "", syscall.ECONNRESET, 0, 0},
 		{"deadline", func(p *pair) { p.expect(p.client.SetDeadline(time.Now().Add(s)), nil) }, "", os.ErrDeadlineExceeded, s, s},
 		{"delay keeps the order", func(p *pair) {
 			heal := p.Delay(ipB, ipA, 3*s)
@@ -91,8 +104,15 @@ func TestStreamUnderFaults(t *testing.T) {
 			p.PowerOff(ipB)
 			p.write(p.client, "x")
 		}, "", syscall.ETIMEDOUT, 20 * s, 21 * s},
-		{"keepalive finds a reboot", func(p *pair) { p.PowerOff(ipB); p.Attach(ipB) }, "", syscall.ECONNRESET, 15 * s, 16 * s},
-		{"a write finds a reboot", func(p *pair) { p.PowerOff(ipB); p.Attach(ipB); p.write(p.client, "x") }, "", syscall.ECONNRESET, 0, s},
+		{"keepalive finds a reboot", func(p *pair) {
+			p.PowerOff(ipB)
+			p.Attach(ipB)
+		}, "", syscall.ECONNRESET, 15 * s, 16 * s},
+		{"a write finds a reboot", func(p *pair) {
+			p.PowerOff(ipB)
+			p.Attach(ipB)
+			p.write(p.client, "x")
+		}, "", syscall.ECONNRESET, 0, s},
 		{"held", func(p *pair) {
 			p.b.SetHeld(true)
 			p.write(p.server, "ab")

@@ -19,7 +19,8 @@ const managementTimeout = 15 * time.Second
 // NewAdmin returns an Admin that is a Pinger, a Provisioner and a LagReader. It connects when it is first used.
 func NewAdmin(o driver.Options) (driver.Admin, error) {
 	a := &admin{options: o, turn: semaphore.NewWeighted(1)}
-	if a.server = (classic{a}); !isClassic(&o) {
+	a.server = (classic{a})
+	if !isClassic(&o) {
 		a.server, a.target = artemis{a}, managementAddress
 	}
 	return a, nil
@@ -80,7 +81,8 @@ func (a *admin) exchange(ctx context.Context, f func(*channel) error) (err error
 	}
 	defer context.AfterFunc(ctx, a.channel.abort)()
 	timeout := time.AfterFunc(managementTimeout, a.channel.abort)
-	if err = f(a.channel); !timeout.Stop() {
+	err = f(a.channel)
+	if !timeout.Stop() {
 		err = i18n.Errorf("%s accepted the login, but sent no response to a management request within %s: "+
 			"check that the server is %s, or choose the profile of its system (`rmqbench list`)",
 			a.options.Addresses[a.first], managementTimeout, a.options.System)
@@ -118,7 +120,8 @@ func (a *admin) CreateTopics(ctx context.Context, topics []string, _ int, _ driv
 }
 
 func (a *admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists bool, err error) {
-	if a.groups.Store(g.Name, g); g.Broadcast {
+	a.groups.Store(g.Name, g)
+	if g.Broadcast {
 		return false, nil
 	}
 	return a.createGroup(ctx, g)

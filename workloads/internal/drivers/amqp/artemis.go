@@ -38,7 +38,8 @@ func (a artemis) invoke(ctx context.Context, resource, operation string, argumen
 	if err != nil {
 		return "", err
 	}
-	if result, _ = reply.Value.(string); reply.ApplicationProperties["_AMQ_OperationSucceeded"] != true {
+	result, _ = reply.Value.(string)
+	if reply.ApplicationProperties["_AMQ_OperationSucceeded"] != true {
 		return result, i18n.Errorf("%s: %s", operation, result)
 	}
 	return result, nil

@@ -64,7 +64,10 @@ func check(err error) {
 	}
 }
 
-func must[T any](v T, err error) T { check(err); return v }
+func must[T any](v T, err error) T {
+	check(err)
+	return v
+}
 
 func sendBare(ctx context.Context, o driver.Options) time.Duration {
 	c := must(client.Dial(ctx, "amqp://"+o.Addresses[0], &client.ConnOptions{SASLType: client.SASLTypeAnonymous()}))
@@ -91,7 +94,8 @@ func sendDriver(ctx context.Context, o driver.Options) time.Duration {
 	}
 	p := must(must(New(o)).NewProducer(ctx, driver.ProducerConfig{
 		Topic: topic, MaxInFlight: inFlight, Timeout: time.Minute, Done: func(m *driver.Message, r driver.Result) {
-			if free <- m; r.Outcome != driver.Acked {
+			free <- m
+			if r.Outcome != driver.Acked {
 				panic(r.Outcome.String() + " " + r.Remark)
 			}
 		},
@@ -124,7 +128,10 @@ func receiveDriver(ctx context.Context, o driver.Options) time.Duration {
 	pending.Add(burst)
 	start := time.Now()
 	c := must(must(New(o)).NewConsumer(ctx, driver.ConsumerConfig{
-		Group: "g", Topic: topic, Threads: 8, Handle: func(*driver.Received) error { pending.Done(); return nil },
+		Group: "g", Topic: topic, Threads: 8, Handle: func(*driver.Received) error {
+			pending.Done()
+			return nil
+		},
 	}))
 	pending.Wait()
 	check(c.Close(ctx))

@@ -50,7 +50,8 @@ func (c *coalescingConn) flush() {
 		c.mu.Unlock()
 		_, err := c.Conn.Write(frames)
 		c.mu.Lock()
-		if c.pending = append(c.pending[:0], c.pending[len(frames):]...); err != nil {
+		c.pending = append(c.pending[:0], c.pending[len(frames):]...)
+		if err != nil {
 			c.pending, c.err = nil, err
 			_ = c.Conn.Close()
 		}

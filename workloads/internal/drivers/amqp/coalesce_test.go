@@ -31,7 +31,10 @@ func TestBlockedWriteEndsWithTheSocket(t *testing.T) {
 		socket, _ := net.Pipe()
 		c := newCoalescingConn(socket)
 		must(c.Write(make([]byte, maxPending)))
-		go func() { synctest.Wait(); socket.Close() }()
+		go func() {
+			synctest.Wait()
+			socket.Close()
+		}()
 		if _, err := c.Write([]byte("a")); !errors.Is(err, io.ErrClosedPipe) {
 			t.Errorf("got %v, want the error of the socket", err)
 		}

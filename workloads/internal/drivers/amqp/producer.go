@@ -107,7 +107,8 @@ func resultOf(state client.DeliveryState) driver.Result {
 	case *client.StateAccepted:
 		r.Outcome = driver.Acked
 	case *client.StateRejected:
-		if r.Code = codeRejected; state.Error != nil {
+		r.Code = codeRejected
+		if state.Error != nil {
 			r.Remark = string(state.Error.Condition) + ": " + state.Error.Description
 		}
 	default:

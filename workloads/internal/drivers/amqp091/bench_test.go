@@ -113,7 +113,10 @@ func (r round) receive() time.Duration {
 	pending.Add(benchMessages)
 	start := time.Now()
 	c := must(r.driver.NewConsumer(r.Context(), driver.ConsumerConfig{
-		Group: r.name, Topic: r.name, Threads: 1, Handle: func(*driver.Received) error { pending.Done(); return nil },
+		Group: r.name, Topic: r.name, Threads: 1, Handle: func(*driver.Received) error {
+			pending.Done()
+			return nil
+		},
 	}))
 	pending.Wait()
 	check(c.Close(r.Context()))

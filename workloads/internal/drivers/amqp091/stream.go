@@ -86,7 +86,10 @@ func (m *member) readUntilReset(ctx context.Context, s *session, entries <-chan 
 	})
 	settle := func() {
 		pending.Wait()
-		unfinished.Range(func(offset, _ any) bool { m.next = min(m.next, offset.(int64)); return true })
+		unfinished.Range(func(offset, _ any) bool {
+			m.next = min(m.next, offset.(int64))
+			return true
+		})
 	}
 	defer handlers.Stop()
 	defer settle()
@@ -102,9 +105,12 @@ func (m *member) readUntilReset(ctx context.Context, s *session, entries <-chan 
 		case entry, ok := <-entries:
 			if !ok {
 				return s.subscriptionError()
-			} else if err = entry.Ack(false); entry.Type == typeReset {
-				m.next = header[int64](&entry, offsetHeader)
-				return err
+			} else {
+				err = entry.Ack(false)
+				if entry.Type == typeReset {
+					m.next = header[int64](&entry, offsetHeader)
+					return err
+				}
 			}
 		case <-commits:
 			settle()
@@ -228,12 +234,18 @@ func (a streamAdmin) scan(ctx context.Context, stream string, from any, f func(*
 }
 
 func (a streamAdmin) Messages(ctx context.Context, topic string, f func(*driver.Received)) error {
-	_, err := a.scan(ctx, topic, int64(0), func(r *driver.Received) bool { f(r); return true })
+	_, err := a.scan(ctx, topic, int64(0), func(r *driver.Received) bool {
+		f(r)
+		return true
+	})
 	return err
 }
 
 func (a streamAdmin) Stored(ctx context.Context, topic string, _ driver.Queue, offset int64) (at time.Time, found bool, err error) {
-	_, err = a.scan(ctx, topic, offset, func(r *driver.Received) bool { at, found = r.Stored, true; return false })
+	_, err = a.scan(ctx, topic, offset, func(r *driver.Received) bool {
+		at, found = r.Stored, true
+		return false
+	})
 	if found && at.IsZero() {
 		err = errNoStoreTime
 	}

@@ -79,7 +79,11 @@ func (s *stuckSender) send(ctx context.Context, _ *driver.Message) driver.Result
 	s.pending++
 	s.most = max(s.most, s.pending)
 	s.mu.Unlock()
-	defer func() { s.mu.Lock(); s.pending--; s.mu.Unlock() }()
+	defer func() {
+		s.mu.Lock()
+		s.pending--
+		s.mu.Unlock()
+	}()
 	select {
 	case <-s.release:
 		return driver.Result{Outcome: driver.Acked}
@@ -88,7 +92,10 @@ func (s *stuckSender) send(ctx context.Context, _ *driver.Message) driver.Result
 	}
 }
 
-func (s *stuckSender) Shutdown() error { s.down = true; return nil }
+func (s *stuckSender) Shutdown() error {
+	s.down = true
+	return nil
+}
 
 func TestSendsAreBoundedAndReportedOnce(t *testing.T) {
 	t.Parallel()

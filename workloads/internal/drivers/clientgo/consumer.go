@@ -399,7 +399,8 @@ func (c *consumer) startPush(d *Driver) (member, error) {
 func (c *consumer) consume(_ context.Context, msgs ...*primitive.MessageExt) (client.ConsumeResult, error) {
 	if c.admit(msgs[0]) && c.acquireSlot(c.shutDown) {
 		result, declined := c.handleFetch(msgs)
-		if c.releaseSlot(); !declined {
+		c.releaseSlot()
+		if !declined {
 			return result, nil
 		}
 	}

@@ -120,7 +120,10 @@ func TestOvertakenAreHandled(t *testing.T) {
 		go func() { closed <- c.Close(context.Background()) }()
 		synctest.Wait()
 		var behind atomic.Bool
-		go func() { _, _ = c.consume(context.Background(), at(4)); behind.Store(true) }()
+		go func() {
+			_, _ = c.consume(context.Background(), at(4))
+			behind.Store(true)
+		}()
 		_, _ = c.consume(t.Context(), at(1))
 		synctest.Wait()
 		if behind.Load() {

@@ -62,6 +62,9 @@ func checkLimits(plan *workloads.Plan) error {
 
 func changesMembers(plan *workloads.Plan, c *workloads.Consumer) bool {
 	return c.Churn.Period > 0 || slices.ContainsFunc(plan.Phases, func(p workloads.Phase) bool {
-		return slices.ContainsFunc(p.Events, func(e workloads.Event) bool { _, changes := e.Members[c.Name]; return changes })
+		return slices.ContainsFunc(p.Events, func(e workloads.Event) bool {
+			_, changes := e.Members[c.Name]
+			return changes
+		})
 	})
 }

@@ -145,7 +145,10 @@ func (p *producer) Close(ctx context.Context) error {
 	}
 	p.cancel()
 	left := make(chan struct{})
-	go func() { p.wg.Wait(); close(left) }()
+	go func() {
+		p.wg.Wait()
+		close(left)
+	}()
 	select {
 	case <-left:
 	case <-time.After(workerExitTimeout): // stuck in the client; they end with their send

@@ -85,7 +85,10 @@ func TestRequests(t *testing.T) {
 		want driver.Result
 		took time.Duration
 	}{
-		{"replied", func(done replyCallback) error { done(nil, reply, nil); return nil }, driver.Result{Outcome: driver.Acked}, 0},
+		{"replied", func(done replyCallback) error {
+			done(nil, reply, nil)
+			return nil
+		}, driver.Result{Outcome: driver.Acked}, 0},
 		{"replied, then cleared", func(done replyCallback) error {
 			done(nil, reply, nil)
 			done(nil, reply, nil)
@@ -93,9 +96,15 @@ func TestRequests(t *testing.T) {
 			return nil
 		},
 			driver.Result{Outcome: driver.Acked}, 0},
-		{"rejected", func(done replyCallback) error { done(nil, nil, errors.New("CODE: 13, DESC: too long")); return nil },
+		{"rejected", func(done replyCallback) error {
+			done(nil, nil, errors.New("CODE: 13, DESC: too long"))
+			return nil
+		},
 			driver.Result{Outcome: driver.Rejected, Code: 13}, 0},
-		{"not sent", func(done replyCallback) error { done(nil, nil, nil); return errors.New("no route") }, driver.Result{Outcome: driver.Unsent}, 0},
+		{"not sent", func(done replyCallback) error {
+			done(nil, nil, nil)
+			return errors.New("no route")
+		}, driver.Result{Outcome: driver.Unsent}, 0},
 		{"no answer to the send", func(done replyCallback) error {
 			time.AfterFunc(3*time.Second, func() { done(nil, nil, errors.New("correlationId:1 request timeout, no reply message")) })
 			time.Sleep(time.Second) // the client connects
@@ -190,7 +199,10 @@ func TestTransactions(t *testing.T) {
 			if got.Outcome != c.want || got.Offset != -1 || h.state != c.state || h.check != c.check {
 				t.Errorf("%+v; told the broker %d, answers its check with %q; want %s, %d, %q", got, h.state, h.check, c.want, c.state, c.check)
 			}
-			h.l.pending.Range(func(any, any) bool { t.Error("the message is still held"); return true })
+			h.l.pending.Range(func(any, any) bool {
+				t.Error("the message is still held")
+				return true
+			})
 		})
 	}
 }

@@ -85,7 +85,8 @@ func (r rig) producer(cfg driver.ProducerConfig) (driver.Producer, func(driver.M
 	}
 	r.Cleanup(func() { _ = p.Close(context.Background()) })
 	return p, func(m driver.Message) driver.Result {
-		if m.Topic = topic; m.Queue == 0 {
+		m.Topic = topic
+		if m.Queue == 0 {
 			m.Queue = -1
 		}
 		p.Send(&m)

@@ -137,11 +137,13 @@ func (s *send) attempt(reply response, call func() error) error {
 	if s.p.closed.Err() != nil {
 		return grpcapi.ErrClosed
 	}
-	if s.attempts++; s.attempts > 1 && s.p.cfg.Resend != nil {
+	s.attempts++
+	if s.attempts > 1 && s.p.cfg.Resend != nil {
 		s.p.cfg.Resend(s.m, s.last)
 	}
 	err := call()
-	if s.last = grpcapi.ResultOf(grpcapi.Err(reply, err)); s.last.Outcome.Unknown() {
+	s.last = grpcapi.ResultOf(grpcapi.Err(reply, err))
+	if s.last.Outcome.Unknown() {
 		s.unknown = s.last
 	}
 	return err

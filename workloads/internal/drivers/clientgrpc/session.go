@@ -146,7 +146,11 @@ func (s *session) observeStream(
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
 		forget, ended := context.AfterFunc(s.stopping, cancel), s.onReceive()
-		o.ended = func(failed bool) { ended(failed); forget(); cancel() }
+		o.ended = func(failed bool) {
+			ended(failed)
+			forget()
+			cancel()
+		}
 	}
 	if o.ClientStream, err = open(ctx); err != nil {
 		o.fail(err)

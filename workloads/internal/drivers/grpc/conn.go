@@ -193,7 +193,8 @@ func (c *conn) unlock() {
 	if c.abandoned {
 		c.waiting, c.abandoned = slices.DeleteFunc(c.waiting, func(s *stream) bool { return s.sent < 0 }), false
 	}
-	if c.pump(); len(c.out) > 0 {
+	c.pump()
+	if len(c.out) > 0 {
 		c.flush()
 	}
 	if c.refusal != nil && len(c.open)+len(c.waiting) == 0 {
@@ -225,7 +226,8 @@ func (c *conn) pump() {
 
 func (c *conn) openStream(s *stream) {
 	s.id, c.open[c.nextID] = c.nextID, s
-	if c.nextID += 2; c.nextID > 1<<30 { // leaves enough IDs for those that wait
+	c.nextID += 2
+	if c.nextID > 1<<30 { // leaves enough IDs for those that wait
 		c.refusal = i18n.Errorf("the connection has used up its stream IDs")
 	}
 	if c.cached != s.headers {
@@ -233,7 +235,8 @@ func (c *conn) openStream(s *stream) {
 		for _, f := range *s.headers {
 			_ = c.encoder.WriteField(f) // a bytes.Buffer does not fail
 		}
-		if c.cached = nil; c.block.Len() == len(*s.headers) { // only indexes, which leave the table as it is
+		c.cached = nil
+		if c.block.Len() == len(*s.headers) { // only indexes, which leave the table as it is
 			c.cached = s.headers
 		}
 	}
@@ -270,7 +273,8 @@ func (c *conn) frame32(kind http2.FrameType, id, value uint32) {
 // finish ends a stream with err. A request that is incomplete has not been processed.
 func (c *conn) finish(s *stream, err error) {
 	delete(c.open, s.id)
-	if s.err = err; s.sent < len(s.request) {
+	s.err = err
+	if s.sent < len(s.request) {
 		s.sent, c.abandoned = -1, true
 		if err != nil {
 			s.err = i18n.Errorf("%w: %w", grpcapi.ErrUnsent, err)
@@ -327,7 +331,8 @@ func (c *conn) sweep() {
 		}
 		return errTimeout
 	})
-	if c.sweeping = len(c.open)+len(c.waiting) > 0; c.sweeping {
+	c.sweeping = len(c.open)+len(c.waiting) > 0
+	if c.sweeping {
 		c.sweeper.Reset(max(next, sweepInterval))
 	}
 }
@@ -439,12 +444,14 @@ func (c *conn) onResponse(kind http2.FrameType, flags http2.Flags, id uint32, b 
 		c.fields = responseFields{ends: flags.Has(http2.FlagDataEndStream)}
 	}
 	if kind == http2.FrameData {
-		if c.unacked += size; c.unacked > maxResponseSize/4 {
+		c.unacked += size
+		if c.unacked > maxResponseSize/4 {
 			c.frame32(http2.FrameWindowUpdate, 0, uint32(c.unacked))
 			c.unacked = 0
 		}
 		if s != nil {
-			if s.response = append(s.response, b...); len(s.response) > maxResponseSize {
+			s.response = append(s.response, b...)
+			if len(s.response) > maxResponseSize {
 				return errProtocol
 			}
 		}

@@ -80,7 +80,8 @@ func (p *peer) expect(want ...string) {
 		got = append(got, text)
 	}
 	slices.Sort(p.results)
-	if got = append(got, p.results...); !slices.Equal(got, want) {
+	got = append(got, p.results...)
+	if !slices.Equal(got, want) {
 		p.t.Fatalf("got  %q\nwant %q", got, want)
 	}
 	p.c.out, p.results = nil, nil
@@ -133,7 +134,8 @@ func TestConnReadsAnyFraming(t *testing.T) {
 		}
 		p.expect("WINDOW_UPDATE 0")
 		for _, garbage := range []string{"HTTP/1.1 400 Bad Request", "\x00\x00\x01\x00\x08\x00\x00\x00\x01\x09", "\x00\x00\x00\x07\x00\x00\x00\x00\x00"} {
-			if p.in.WriteString(garbage); !errors.Is(p.deliver(), errProtocol) {
+			p.in.WriteString(garbage)
+			if !errors.Is(p.deliver(), errProtocol) {
 				t.Errorf("%q was accepted", garbage)
 			}
 		}
@@ -159,11 +161,13 @@ func TestConnNeverRetries(t *testing.T) {
 		p.c.out = nil // the resets come in any order
 		p.call("h", 10)
 		p.expect("e: not sent", "f: not sent", "g: not sent", "h: not sent")
-		if time.Sleep(2 * redialDelay); p.call("i", 10) || p.closed {
+		time.Sleep(2 * redialDelay)
+		if p.call("i", 10) || p.closed {
 			t.Errorf("want a connection that asks for a new one, and stays open for d; closed: %t", p.closed)
 		}
 		p.c.fail(io.EOF)
-		if p.expect("RST_STREAM 7", "d: connection lost"); !p.closed {
+		p.expect("RST_STREAM 7", "d: connection lost")
+		if !p.closed {
 			t.Error("the connection is still open")
 		}
 	})
@@ -172,7 +176,10 @@ func TestConnNeverRetries(t *testing.T) {
 func TestConnTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeer(t, http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: 1})
-		wait := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
+		wait := func(d time.Duration) {
+			time.Sleep(d)
+			synctest.Wait()
+		}
 		p.call("a", 10)
 		p.call("b", 10)
 		wait(500 * time.Millisecond)
@@ -182,7 +189,8 @@ func TestConnTimeouts(t *testing.T) {
 		wait(time.Millisecond)
 		p.expect("RST_STREAM 1", "HEADERS 3", "DATA 3 10 end", "a: timeout", "b: not sent")
 		wait(500 * time.Millisecond)
-		if p.expect("RST_STREAM 3", "c: timeout"); !p.closed {
+		p.expect("RST_STREAM 3", "c: timeout")
+		if !p.closed {
 			t.Error("a connection that was silent during a whole call is still open")
 		}
 	})

@@ -194,7 +194,8 @@ func (c *consumer) processJobs() {
 			if c.ctx.Err() != nil || c.cfg.Invisible > 0 && time.Since(j.received) > c.cfg.Invisible {
 				break // the broker delivers them again
 			}
-			if j.fill(&r, m); !j.process(&r, m) {
+			j.fill(&r, m)
+			if !j.process(&r, m) {
 				for _, m := range j.messages[i:] {
 					j.redeliver(m, 0)
 				}
@@ -317,7 +318,8 @@ func (p *poller) acknowledge() {
 // sendAcksWithRetry repeats the entries that fail, like the official clients, because their messages would be delivered again.
 func (p *poller) sendAcksWithRetry(entries []*v2.AckMessageEntry) {
 	for until := time.Now().Add(driver.DefaultInvisible); ; {
-		if entries = p.sendAcks(entries); len(entries) == 0 || time.Now().After(until) || !driver.Sleep(p.c.ctx, retryDelay) {
+		entries = p.sendAcks(entries)
+		if len(entries) == 0 || time.Now().After(until) || !driver.Sleep(p.c.ctx, retryDelay) {
 			return
 		}
 	}

@@ -214,7 +214,8 @@ func (c *call) complete(response []byte, err error) {
 		Topic: c.p.Topics[c.m.TopicIndex], MessageId: r.Entries[0].MessageId, TransactionId: r.Entries[0].TransactionId,
 		Resolution: decision, Source: v2.TransactionSource_SOURCE_CLIENT,
 	})
-	if c.ending = true; err != nil {
+	c.ending = true
+	if err != nil {
 		c.finish(err)
 		return
 	}

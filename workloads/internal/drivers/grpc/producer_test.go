@@ -107,7 +107,8 @@ func newSender(t *testing.T, d *Driver, topic string) func(driver.Message) drive
 	t.Cleanup(func() { p.Close(context.Background()) })
 	return func(m driver.Message) driver.Result {
 		done := make(chan driver.Result, 1)
-		if m.Token = done; m.Called.IsZero() {
+		m.Token = done
+		if m.Called.IsZero() {
 			m.Called = time.Now()
 		}
 		p.Send(&m)
@@ -118,7 +119,10 @@ func newSender(t *testing.T, d *Driver, topic string) func(driver.Message) drive
 func TestEncoding(t *testing.T) {
 	t.Parallel()
 	requests := make(chan *v2.SendMessageRequest, 1)
-	f := startFake(t, func(r *v2.SendMessageRequest) (*v2.Status, error) { requests <- r; return statusOK, nil })
+	f := startFake(t, func(r *v2.SendMessageRequest) (*v2.Status, error) {
+		requests <- r
+		return statusOK, nil
+	})
 	d := newDriver(t, driver.Options{Addresses: []string{f.addr}, Namespace: "ns"})
 	if err := d.CheckSend(t.Context(), "", "ns%bare", nil); err != nil {
 		t.Fatal(err)
@@ -245,7 +249,8 @@ func TestSeveralEndpoints(t *testing.T) {
 	d := newDriver(t, driver.Options{Addresses: []string{a.addr, b.addr}})
 	first, second := newSender(t, d, "t"), newSender(t, d, "t")
 	first(driver.Message{Queue: -1})
-	if second(driver.Message{Queue: -1}); a.calls.Load() != 1 || b.calls.Load() != 1 {
+	second(driver.Message{Queue: -1})
+	if a.calls.Load() != 1 || b.calls.Load() != 1 {
 		t.Fatalf("the proxies got %d and %d sends of two producers", a.calls.Load(), b.calls.Load())
 	}
 	a.server.Stop()
@@ -264,7 +269,11 @@ func TestSeveralEndpoints(t *testing.T) {
 func TestCloseEndsSendsInFlight(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
-	f := startFake(t, func(*v2.SendMessageRequest) (*v2.Status, error) { cancel(); <-t.Context().Done(); return nil, nil })
+	f := startFake(t, func(*v2.SendMessageRequest) (*v2.Status, error) {
+		cancel()
+		<-t.Context().Done()
+		return nil, nil
+	})
 	var got []driver.Outcome
 	p, err := newDriver(t, driver.Options{Addresses: []string{f.addr}}).NewProducer(t.Context(), driver.ProducerConfig{
 		Topic: "t", Timeout: time.Hour, Done: func(_ *driver.Message, r driver.Result) { got = append(got, r.Outcome) },
@@ -274,7 +283,8 @@ func TestCloseEndsSendsInFlight(t *testing.T) {
 	}
 	p.Send(&driver.Message{Queue: -1})
 	p.Close(ctx)
-	if p.Send(&driver.Message{Queue: -1}); !cmp.Equal(got, []driver.Outcome{driver.Broken, driver.Unsent}) {
+	p.Send(&driver.Message{Queue: -1})
+	if !cmp.Equal(got, []driver.Outcome{driver.Broken, driver.Unsent}) {
 		t.Error(got)
 	}
 }

@@ -97,7 +97,8 @@ func (c *Client) Route(ctx context.Context, topic *v2.Resource) (queues []*v2.Me
 		err = i18n.Errorf("proxy %s: %w", addr, err)
 		c.endpoint.Add(1)
 	}
-	if queues = slices.DeleteFunc(queues, c.cannotUse); err == nil && len(queues) == 0 {
+	queues = slices.DeleteFunc(queues, c.cannotUse)
+	if err == nil && len(queues) == 0 {
 		err = i18n.Errorf("its route has no queue that this client may use: check the masters and the permission with mqadmin topicRoute")
 	}
 	return queues, err
@@ -242,7 +243,8 @@ func (s *Session) receive(
 	var messages []*v2.Message
 	var part, status *v2.ReceiveMessageResponse
 	for err == nil {
-		if part, err = stream.Recv(); part.GetMessage() != nil {
+		part, err = stream.Recv()
+		if part.GetMessage() != nil {
 			messages = append(messages, part.GetMessage())
 		} else if part.GetStatus() != nil {
 			status = part

@@ -126,7 +126,8 @@ func (p Protocol) RejectionKind(code int32, remark string) string {
 // Explain implements driver.Protocol.
 func (p Protocol) Explain(code int32, kind string) (e driver.Explanation, ok bool) {
 	for _, c := range brokerCodes[v2.Code(code)] {
-		if e, ok = p.remoting.Explain(c, kind); kind != "" && strings.HasSuffix(e.ID, kind) {
+		e, ok = p.remoting.Explain(c, kind)
+		if kind != "" && strings.HasSuffix(e.ID, kind) {
 			return e, true
 		}
 	}

@@ -165,8 +165,11 @@ func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place
 	for q, p := range positions {
 		if listed, found := byTime.Lookup(topic, q.ID); found {
 			set[q] = listed.Offset
-		} else if set[q] = p.Max; to.Offset >= 0 {
-			set[q] = min(max(to.Offset, p.Min), p.Max)
+		} else {
+			set[q] = p.Max
+			if to.Offset >= 0 {
+				set[q] = min(max(to.Offset, p.Min), p.Max)
+			}
 		}
 		commits.AddOffset(topic, q.ID, set[q], -1)
 	}

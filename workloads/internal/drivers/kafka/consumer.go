@@ -122,7 +122,8 @@ func (c *consumer) poll(ctx context.Context) {
 		for r := range fetches.RecordsAll() {
 			tasks = append(tasks, task{record: r, received: receive(r)})
 			t := &tasks[len(tasks)-1]
-			if t.done = !c.selects(t); !t.done {
+			t.done = !c.selects(t)
+			if !t.done {
 				pending.Add(1)
 				handlers.Add(r.Partition, t)
 			}
@@ -178,7 +179,8 @@ func (c *consumer) mark(tasks []task) {
 	for i, complete := 0, false; i < len(tasks); i++ {
 		r := tasks[i].record
 		begins := i == 0 || r.Partition != tasks[i-1].record.Partition || r.Topic != tasks[i-1].record.Topic
-		if complete = (complete || begins) && tasks[i].done; complete && begins {
+		complete = (complete || begins) && tasks[i].done
+		if complete && begins {
 			last = append(last, r)
 		} else if complete {
 			last[len(last)-1] = r

@@ -81,7 +81,8 @@ func TestRefusalWithRequestsInFlight(t *testing.T) {
 		{before, kerr.NotEnoughReplicas, driver.Broken}, {after, kerr.NotEnoughReplicas, driver.Rejected},
 	} {
 		s := &send{p: p, m: new(driver.Message), records: make([]kgo.Record, 1), began: step.began}
-		if s.complete(&s.records[0], step.err); got != step.want {
+		s.complete(&s.records[0], step.err)
+		if got != step.want {
 			t.Errorf("send %d: %s, want %s", i, got, step.want)
 		}
 	}

@@ -41,7 +41,8 @@ func Dial[C any](ctx context.Context, addresses []string, first int, dial func(c
 		if err == nil {
 			return c, index, nil
 		}
-		if errs = append(errs, i18n.Errorf("%s: %w", addresses[index], err)); driver.IsSetupError(err) {
+		errs = append(errs, i18n.Errorf("%s: %w", addresses[index], err))
+		if driver.IsSetupError(err) {
 			break
 		}
 	}

@@ -61,7 +61,10 @@ func TestProducer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		send := func(sequence int64) { p.Send(&driver.Message{Sequence: sequence}); synctest.Wait() }
+		send := func(sequence int64) {
+			p.Send(&driver.Message{Sequence: sequence})
+			synctest.Wait()
+		}
 		expect := func(when string, want driver.Outcome) driver.Result {
 			t.Helper()
 			r := <-results
@@ -86,7 +89,8 @@ func TestProducer(t *testing.T) {
 		send(-1)
 		send(0)
 		got := []driver.Outcome{(<-results).Outcome, (<-results).Outcome}
-		if slices.Sort(got); !slices.Equal(got, []driver.Outcome{driver.Timeout, driver.Unsent}) {
+		slices.Sort(got)
+		if !slices.Equal(got, []driver.Outcome{driver.Timeout, driver.Unsent}) {
 			t.Errorf("a blocked write and the message behind it: %v", got)
 		}
 

@@ -139,7 +139,10 @@ func (p *Producer) refuse(m *driver.Message, why string) {
 // Close implements driver.Producer.
 func (p *Producer) Close(ctx context.Context) error {
 	defer p.abort()
-	defer context.AfterFunc(ctx, func() { p.abort(); p.link.stop() })()
+	defer context.AfterFunc(ctx, func() {
+		p.abort()
+		p.link.stop()
+	})()
 	p.mu.Lock()
 	if !p.closed {
 		p.closed = true

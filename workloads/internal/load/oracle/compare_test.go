@@ -75,10 +75,16 @@ func (n node) element(name string, key ...any) node {
 
 func (n node) exists() bool { return n.values != nil }
 
-func (n node) number(name string) float64 { v, _ := n.values[name].(float64); return v }
-func (n node) count(name string) int      { return int(n.number(name)) }
-func (n node) text(name string) string    { v, _ := n.values[name].(string); return v }
-func (n node) flag(name string) bool      { return n.values[name] == true }
+func (n node) number(name string) float64 {
+	v, _ := n.values[name].(float64)
+	return v
+}
+func (n node) count(name string) int { return int(n.number(name)) }
+func (n node) text(name string) string {
+	v, _ := n.values[name].(string)
+	return v
+}
+func (n node) flag(name string) bool { return n.values[name] == true }
 
 // require applies a rule to a value, and records a difference unless it holds.
 func (n node) require(name string, holds bool, want any) {
@@ -130,7 +136,8 @@ func (n node) rejectUnchecked() {
 			n.child(name).rejectUnchecked()
 		case []any:
 			for i, e := range n.list(name) {
-				if e.rejectUnchecked(); !e.exists() && !n.checked[n.path+name] {
+				e.rejectUnchecked()
+				if !e.exists() && !n.checked[n.path+name] {
 					n.require(name, false, fmt.Sprint("no ", v[i]))
 				}
 			}

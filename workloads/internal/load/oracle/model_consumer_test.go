@@ -184,7 +184,8 @@ func (m *member) deliver(t *transfer, handOver, commit time.Duration) {
 	if m.hazard.relabels && !strings.HasPrefix(r.Topic, m.group.topic) {
 		r.Topic = m.cfg.Topics()[0]
 	}
-	if r.Attempt = t.attempt; t.attempt > 0 && m.group.mode != "orderly" { // an orderly consumer retries in place
+	r.Attempt = t.attempt
+	if t.attempt > 0 && m.group.mode != "orderly" { // an orderly consumer retries in place
 		r.Retry, r.Queue, r.Offset = true, 0, int64(m.retries)
 		m.retries++
 	}

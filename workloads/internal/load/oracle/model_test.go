@@ -210,7 +210,8 @@ func (m *model) alter(c *content) {
 // store appends c to a queue.
 func (m *model) store(q *queue, c *content) {
 	e := &entry{content: c, queue: q, offset: len(q.entries), stored: now(), readable: now() + m.remaining(q.broker, "dispatch")}
-	if q.entries = append(q.entries, e); c.message != nil {
+	q.entries = append(q.entries, e)
+	if c.message != nil {
 		c.message.copies++
 	}
 	if m.has("lost", c.id) {
@@ -510,7 +511,8 @@ func (p *producer) report(s *send, r driver.Result) {
 	for i, c := range s.contents {
 		m := c.message
 		m.triedQueue = int(r.Queue)
-		if m.done, m.outcome, m.code, m.broker = now(), outcomeNames[r.Outcome], int(r.Code), r.Broker; r.Offset >= 0 {
+		m.done, m.outcome, m.code, m.broker = now(), outcomeNames[r.Outcome], int(r.Code), r.Broker
+		if r.Offset >= 0 {
 			m.ackedAt = &place{s.queue.topic, r.Broker, int(r.Queue), int(r.Offset) + i}
 		}
 		if s.abandoned {

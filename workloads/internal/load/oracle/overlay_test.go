@@ -89,7 +89,10 @@ func TestDefectsAreFound(t *testing.T) {
 		cmd.Env = append(os.Environ(), defectVariable+"="+defect)
 		return cmd.CombinedOutput()
 	}
-	wanted := where(defects, func(d defect) bool { matches, _ := path.Match(*wantedDefects, d.name); return matches })
+	wanted := where(defects, func(d defect) bool {
+		matches, _ := path.Match(*wantedDefects, d.name)
+		return matches
+	})
 	if wanted == nil {
 		t.Fatalf("no defect matches %q", *wantedDefects)
 	}

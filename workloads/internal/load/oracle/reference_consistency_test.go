@@ -93,7 +93,8 @@ func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 			for i := range d.gap {
 				passed[d.place.at(d.offset-1-i)] = true
 			}
-			if seen[d.place] = true; d.message != nil {
+			seen[d.place] = true
+			if d.message != nil {
 				q := d.place.at(0)
 				if low, ok := lowest[q]; !ok || d.offset < low {
 					lowest[q] = d.offset

@@ -85,7 +85,8 @@ func (r *reference) replays(w *rewind) (expected int, replayed []receipt) {
 
 func (r *reference) checkRewind(event node, e event) {
 	i := slices.IndexFunc(r.rewinds, func(w *rewind) bool { return w.group == e.group && w.at >= e.at })
-	if event.require("rewind", i >= 0, "a request to the target"); i < 0 {
+	event.require("rewind", i >= 0, "a request to the target")
+	if i < 0 {
 		return
 	}
 	n, w := event.child("rewind"), r.rewinds[i]

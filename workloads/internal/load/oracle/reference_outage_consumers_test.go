@@ -234,7 +234,8 @@ func (r *reference) clearlyWaitingSince(d *drought) time.Duration {
 // A span in which the group paused, or was without members, counts as busy.
 func (r *reference) idleTime(s span, d *drought) time.Duration {
 	around := span{s.from - sampling, s.to + sampling}
-	if around.to = min(around.to, r.stop); r.consumingTime(around, d.group) < around.length() {
+	around.to = min(around.to, r.stop)
+	if r.consumingTime(around, d.group) < around.length() {
 		return 0
 	}
 

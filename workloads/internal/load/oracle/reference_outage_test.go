@@ -110,11 +110,13 @@ func (r *reference) silences(broker string, sends []observation) (all []*silence
 			s.end = ended[before-1]
 		}
 		for _, o := range s.waits {
-			if s.start = min(s.start, max(a, o.called)); o.at >= b && o.called < firstCall[b] {
+			s.start = min(s.start, max(a, o.called))
+			if o.at >= b && o.called < firstCall[b] {
 				s.end = b
 			}
 		}
-		if s.open = firstCall[b]-s.end > s.limit; !s.open {
+		s.open = firstCall[b]-s.end > s.limit
+		if !s.open {
 			s.end = b
 		}
 		if !s.isFirst || b != never || len(ticks(s.waits, isAny)) >= 5 && some(own, func(o observation) bool { return o.broker == broker }) {
@@ -281,7 +283,8 @@ func (r *reference) checkMissing() {
 	}
 	for _, n := range r.run.list("outages") {
 		isKnown := r.canReadBack() && n.text("clients") == "producers"
-		if n.require("missing", (n.values["missing"] != nil) == isKnown, isKnown); isKnown && n.values["fault"] != nil {
+		n.require("missing", (n.values["missing"] != nil) == isKnown, isKnown)
+		if isKnown && n.values["fault"] != nil {
 			n.equal("missing", fault.count("missingCount"))
 		} else if isKnown {
 			r.missing, until = r.missing+n.count("missing"), max(until, r.start+ms*time.Duration(n.count("atMillis")+n.count("millis")))

@@ -88,7 +88,8 @@ func (r *reference) collectSamples() {
 	// add adds a sample to an operation. A special message has its latency in a second operation instead.
 	add := func(s sample, op string, special bool, second string) {
 		s.phase, s.op, s.isTimed = r.phaseOf(s.message), op, !special
-		if r.samples = append(r.samples, new(s)); special {
+		r.samples = append(r.samples, new(s))
+		if special {
 			s.op, s.isTimed = second, op == "send" || !s.isOK() || s.end >= s.due && r.knowsDueTimes() // an early message has no latency
 			r.samples = append(r.samples, new(s))
 		}
@@ -127,7 +128,8 @@ func (r *reference) operation(op, group, broker string) []*sample {
 
 func latencies(samples []*sample, from func(*sample) time.Duration) (d distribution) {
 	for _, s := range samples {
-		if d.failed += oneIf(s.isTimed && s.isFailure()); s.isTimed && s.isOK() {
+		d.failed += oneIf(s.isTimed && s.isFailure())
+		if s.isTimed && s.isOK() {
 			d.times = append(d.times, s.end-from(s))
 		}
 	}
@@ -207,7 +209,8 @@ func (r *reference) checkOperation(n node, op string, ofBroker bool, phase int, 
 	latencies(own, fromIntended).check(n.child("latency"))
 	errors, untilError := map[string]int{}, distribution{}
 	for _, s := range where(own, func(s *sample) bool { return ofSends && s.isFailure() }) {
-		if errors[s.result]++; s.result != "dropped" && op == "send" {
+		errors[s.result]++
+		if s.result != "dropped" && op == "send" {
 			untilError.times = append(untilError.times, s.end-s.intended)
 		}
 	}
@@ -237,7 +240,8 @@ func (r *reference) checkEndOfDrain() {
 func (r *reference) checkRejections() {
 	for _, code := range []int{2, 10, 14} {
 		all := where(r.sent, func(m *message) bool { return m.code == code && r.outcome(m) != "" })
-		if slices.SortFunc(all, func(a, b *message) int { return int(a.done - b.done) }); len(all) > 0 {
+		slices.SortFunc(all, func(a, b *message) int { return int(a.done - b.done) })
+		if len(all) > 0 {
 			n := r.run.element("refusals", code)
 			n.equal("name", all[0].outcome)
 			n.equal("remark", "remark "+strconv.Itoa(code))

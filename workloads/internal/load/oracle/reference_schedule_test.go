@@ -102,7 +102,8 @@ func (r *reference) checkBatches(n node, g *producerGroup, end time.Duration, ow
 		bytes, due := sum(batch, func(m *message) int { return m.bytes }), min(first.intended+g.linger, end-1)
 		n.require("schedule", last.intended <= due && size <= batchMessages && bytes-last.bytes < batchBytes, "no batch beyond its limits")
 		n.require("schedule", first.intended > deadlines[first.producer], "no message that would have fitted into the previous batch")
-		if deadlines[first.producer] = due; size == batchMessages || bytes >= batchBytes {
+		deadlines[first.producer] = due
+		if size == batchMessages || bytes >= batchBytes {
 			due, deadlines[first.producer] = last.intended, 0
 		}
 		n.require("schedule", !some(batch, func(m *message) bool { return m.scheduled() != due }), fmt.Sprint("a batch at ", due-r.start))
@@ -112,7 +113,8 @@ func (r *reference) checkBatches(n node, g *producerGroup, end time.Duration, ow
 
 func (r *reference) matchArrivals(n node, g *producerGroup, from time.Duration, times []time.Duration, sends []*message) {
 	for _, at := range times {
-		if at += from; len(sends) > 0 && (sends[0].intended-at).Abs() <= us {
+		at += from
+		if len(sends) > 0 && (sends[0].intended-at).Abs() <= us {
 			sends = sends[1:]
 		} else if ready := r.awake(at); ready < min(r.stop, r.lastReport) {
 			inFlight := count(r.messages, func(m *message) bool { return m.group == g && m.leadsBatch && m.intended < at && m.done >= ready })
@@ -158,7 +160,8 @@ func (r *reference) checkGenerators() {
 		n.require("clockDriftMicros", n.values["clockDriftMicros"] == 0.0, 0)
 		usage, own := n.child("usage"), r.lateness(func(m *message) bool { return m.generator == i })
 		drops := usage.within("dropped", 0, len(r.dropped))
-		if dropped += drops; drops == 0 {
+		dropped += drops
+		if drops == 0 {
 			own.check(usage.child("lateness"))
 			continue
 		}

@@ -166,7 +166,8 @@ func (r *reference) load() span {
 func (r *reference) events() (all []event) {
 	for i, p := range r.phases {
 		for _, e := range p.events {
-			if e.at += r.planned[i].from; e.at <= r.actual(i).to {
+			e.at += r.planned[i].from
+			if e.at <= r.actual(i).to {
 				all = append(all, e)
 			}
 		}

@@ -92,11 +92,18 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 			return nil, err
 		}
 		stopped := make(chan struct{})
-		context.AfterFunc(far.Context(), func() { stop(); close(stopped) })
-		t.Cleanup(func() { near.Close(); <-stopped })
+		context.AfterFunc(far.Context(), func() {
+			stop()
+			close(stopped)
+		})
+		t.Cleanup(func() {
+			near.Close()
+			<-stopped
+		})
 		cfg.Generators = append(cfg.Generators, load.Generator{Conn: near, Host: fmt.Sprint("host", i)})
 	}
-	if cfg.Faults, cfg.Nodes = (admin{m}), (admin{m}).nodes; !cfg.ClientOnly {
+	cfg.Faults, cfg.Nodes = (admin{m}), (admin{m}).nodes
+	if !cfg.ClientOnly {
 		cfg.Admin = admin{m}
 	}
 	ctx, interrupt := context.WithCancel(context.Background())
@@ -135,8 +142,14 @@ func (m *model) scheduleTrouble(victim net.Conn, interrupt func()) {
 			m.log.unplanned = append(m.log.unplanned, m.failures[len(m.failures)-1])
 		})
 	}
-	duringLoad(m.fleet.death, func() { m.log.died = now(); _ = victim.Close() })
-	duringLoad(m.fleet.interruption, func() { m.log.interrupted = now(); interrupt() })
+	duringLoad(m.fleet.death, func() {
+		m.log.died = now()
+		_ = victim.Close()
+	})
+	duringLoad(m.fleet.interruption, func() {
+		m.log.interrupted = now()
+		interrupt()
+	})
 }
 
 // tappedConn logs when a generator writes.

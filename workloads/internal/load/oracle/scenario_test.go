@@ -199,7 +199,8 @@ func (s *scenario) drawClientOptions(d dice, g *producerGroup) {
 	if g.kind != "plain" {
 		return
 	}
-	if g.maxInFlight = 4096; d.chance(0.5) {
+	g.maxInFlight = 4096
+	if d.chance(0.5) {
 		g.options = `content: {kind: template, template: "order {{uuid}} {{random 1 100000}}"}`
 	}
 	if d.chance(0.5) || some(s.phases, func(p *phase) bool { return p.arrivals[g.name].closed }) {
@@ -279,7 +280,8 @@ func (s *scenario) drawConsumer(d dice, name string) {
 		c.mode = "orderly"
 	}
 	c.broadcast = c.mode == "push" && d.chance(0.3)
-	if c.fails = !c.broadcast && c.mode != "pull" && d.chance(0.25); c.fails {
+	c.fails = !c.broadcast && c.mode != "pull" && d.chance(0.25)
+	if c.fails {
 		c.options += ", maxReconsume: 2, fail: {share: 5%, attempts: " + pick(d, "1", "2", "always") + "}"
 	}
 	// The documentation does not say how the periods of several groups are staggered, so only one group has each.
@@ -304,7 +306,8 @@ func (s *scenario) drawPhases(d dice) (length time.Duration) {
 		}
 		if g := s.producers[0]; d.chance(0.1) && (name != "first" || len(s.producers) == 1) {
 			a := arrivals{yaml: pick(d, "max", "{closedLoop: {concurrency: 4, think: 20ms}}"), closed: true}
-			if p.messages = 40 + d.IntN(150); !g.predictable && d.chance(0.5) {
+			p.messages = 40 + d.IntN(150)
+			if !g.predictable && d.chance(0.5) {
 				a, p.messages = arrivals{yaml: "100/s"}, int(p.duration/(10*ms))
 			}
 			p.arrivals = map[string]arrivals{g.name: a}
@@ -471,7 +474,8 @@ func (s *scenario) drawThreshold(d dice) {
 	t := threshold{cmp: "<="}
 	switch kind := d.IntN(11); {
 	case kind == 10:
-		if t.metric = "outage." + strings.Repeat("consumers.", d.IntN(1+min(1, len(s.consumers)))); d.chance(0.3) {
+		t.metric = "outage." + strings.Repeat("consumers.", d.IntN(1+min(1, len(s.consumers))))
+		if d.chance(0.3) {
 			t.metric += "count"
 		} else {
 			t.metric, t.limit, t.unit = t.metric+pick(d, "max", "total"), 1_205_000, "us"
@@ -494,16 +498,21 @@ func (s *scenario) drawThreshold(d dice) {
 
 func (s *scenario) drawOperationThreshold(d dice) threshold {
 	p := pick(d, where(s.phases, func(p *phase) bool { return p.name != "warm-up" && len(p.arrivals) > 0 })...)
-	g := pick(d, where(s.producers, func(g *producerGroup) bool { _, sends := p.arrivals[g.name]; return sends })...)
+	g := pick(d, where(s.producers, func(g *producerGroup) bool {
+		_, sends := p.arrivals[g.name]
+		return sends
+	})...)
 	t := threshold{phase: pick(d, "", p.name), group: g.name, op: "send", cmp: "<="}
 	if readers := where(s.consumers, func(c *consumerGroup) bool { return c.topic == g.topic }); len(readers) > 0 && d.chance(0.5) {
-		if t.op, t.group = "receive", pick(d, readers...).name; g.kind == "timer" || g.kind == "level" {
+		t.op, t.group = "receive", pick(d, readers...).name
+		if g.kind == "timer" || g.kind == "level" {
 			t.op = "delivery"
 		}
 	} else if g.kind == "request" {
 		t.op = "reply"
 	}
-	switch t.metric = pick(d, "p50", "p75", "p90", "p99", "max", "mean", "rate", "count", "errorRate"); t.metric {
+	t.metric = pick(d, "p50", "p75", "p90", "p99", "max", "mean", "rate", "count", "errorRate")
+	switch t.metric {
 	case "rate":
 		t.cmp, t.limit, t.unit = ">=", pick(d, 10.37, 50.37), "/s"
 	case "count":
@@ -515,7 +524,8 @@ func (s *scenario) drawOperationThreshold(d dice) threshold {
 	}
 	neverReceived := t.metric == "errorRate" && !t.isOfSends() // is known only at the end, and not by broker
 	if d.chance(0.7) {
-		if t.group = ""; d.chance(0.2) && !neverReceived {
+		t.group = ""
+		if d.chance(0.2) && !neverReceived {
 			t.broker = pick(d, s.target.brokers...)
 		}
 	}

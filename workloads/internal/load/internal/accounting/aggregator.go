@@ -165,7 +165,8 @@ func (a *Aggregator) addReport(g *generatorState, r *observation.Report) error {
 		*a.due.At(i/len(a.plan.Producers), i%len(a.plan.Producers)) += n
 	}
 	for group, n := range r.Scheduled {
-		if a.interval.planned[results.OpSend] += n; a.plan.Producers[group].Request {
+		a.interval.planned[results.OpSend] += n
+		if a.plan.Producers[group].Request {
 			a.interval.planned[results.OpReply] += n
 		}
 	}

@@ -14,7 +14,8 @@ import (
 func ClientErrors(all *recorder.Errors, p driver.Protocol) (kinds []judge.ClientError) {
 	for _, n := range recorder.GroupErrors(all.Totals(), recorder.ByRequest) {
 		k := judge.ClientError{Op: n.Op, Count: n.Count, Since: n.Since, Last: n.Last, Until: n.Last.Add(recorder.ErrorGap)}
-		if k.Reason = DescribeError("", n.Text); n.Code != 0 {
+		k.Reason = DescribeError("", n.Text)
+		if n.Code != 0 {
 			k.Reason, k.Permanent = DescribeError(recorder.CodeName(p, n.Code), n.Text), !p.IsTransient(n.Code)
 		}
 		kinds = append(kinds, k)

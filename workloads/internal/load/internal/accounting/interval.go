@@ -97,7 +97,8 @@ func (a *Aggregator) point(p results.Point, end time.Duration) results.Point {
 			case name == results.OpSend, name == results.OpReply:
 				op.Planned = op.Count + op.Errors + op.OneWay
 			}
-			if m.ops[name] = m.ops[name] || op != (results.OpPoint{}); m.ops[name] {
+			m.ops[name] = m.ops[name] || op != (results.OpPoint{})
+			if m.ops[name] {
 				p.SetOp(broker, name, op.WithSummary(m.interval.Log(name).Latency(0)))
 			}
 		}

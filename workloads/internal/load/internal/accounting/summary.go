@@ -30,7 +30,8 @@ func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *jud
 	all := new(recorder.Tally)
 	for i := range a.timeline.Phases {
 		total := recorder.SumTallies(a.totals().Phase(i))
-		if all.Add(total); !aborted || a.timeline.From(i) < a.timeline.StoppedAt() || total.Used {
+		all.Add(total)
+		if !aborted || a.timeline.From(i) < a.timeline.StoppedAt() || total.Used {
 			phase := a.phaseResult(i, total)
 			run.Phases = append(run.Phases, phase)
 			evidence.Backlogs = append(evidence.Backlogs, a.backlogs.phases[i].waitedFor(&phase))
@@ -170,7 +171,8 @@ type skipped struct{ all, mayBeDelayed int64 }
 
 func (a *Aggregator) recordSkipped(group, phase int, mayBeDelayed bool) {
 	n := a.skipped.At(min(phase, len(a.timeline.Phases)-1), group)
-	if n.all++; mayBeDelayed {
+	n.all++
+	if mayBeDelayed {
 		n.mayBeDelayed++
 	}
 }
@@ -269,7 +271,8 @@ func (a *Aggregator) WritePhaseHistograms(write func(log string, from, to time.T
 		writeTally := func(group, broker string, t *recorder.Tally) {
 			logs := exportLogs(t, broker)
 			for _, name := range slices.Sorted(maps.Keys(logs)) {
-				if logs[name].SetTag(results.PhaseTag(name, group, phase.Name)); err == nil {
+				logs[name].SetTag(results.PhaseTag(name, group, phase.Name))
+				if err == nil {
 					err = write(results.LogPhases, a.start.Add(from), a.start.Add(max(to, from+time.Millisecond)), logs[name])
 				}
 			}

@@ -60,7 +60,8 @@ func (a *Aggregator) newWindow(t workloads.Threshold) *window {
 	}
 	for i := range a.timeline.Phases {
 		p := &a.timeline.Phases[i]
-		if w.phases[i] = t.Phase == p.Name || t.Phase == "" && !p.Warmup; !w.phases[i] {
+		w.phases[i] = t.Phase == p.Name || t.Phase == "" && !p.Warmup
+		if !w.phases[i] {
 			continue
 		}
 		if w.first < 0 {
@@ -79,7 +80,8 @@ func (w *window) align(t *layout.Timeline) {
 	if from := t.From(max(0, w.first)); from != w.from || w.next == 0 {
 		w.from, w.began, w.next = from, from, from+w.Window
 	}
-	if w.to = t.From(w.last); w.isCounted() {
+	w.to = t.From(w.last)
+	if w.isCounted() {
 		w.to = min(w.to, t.StoppedAt())
 	}
 }

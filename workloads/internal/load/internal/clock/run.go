@@ -68,7 +68,8 @@ func (r *Run) Since(t time.Time) time.Duration {
 
 // SetStart sets when the load begins. It must be called only once.
 func (r *Run) SetStart(at time.Time) {
-	if r.Start = at; at == at.Round(0) { //nolint:staticcheck // == also compares the monotonic readings
+	r.Start = at
+	if at == at.Round(0) { //nolint:staticcheck // == also compares the monotonic readings
 		now := r.Now() // a time from another process has no monotonic reading
 		r.Start = now.Add(at.Sub(now))
 	}

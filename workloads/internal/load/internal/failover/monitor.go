@@ -225,7 +225,8 @@ func targetOf(n profiles.Node, r *profiles.Roles) Target {
 	own := slices.IndexFunc(r.Groups, func(g profiles.Group) bool { return g.Name == n.Group })
 	watched := r.Groups[max(0, own)]
 	a.Broker, a.Master = watched.Name, watched.Master
-	if a.IsProxy = n.Role == profiles.RoleProxy; a.IsProxy {
+	a.IsProxy = n.Role == profiles.RoleProxy
+	if a.IsProxy {
 		a.Master, a.Controller = n.Address, ""
 		return a
 	}

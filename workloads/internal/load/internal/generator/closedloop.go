@@ -85,7 +85,8 @@ func (u *user) sleep(d time.Duration) bool {
 func (u *user) send() bool {
 	p := u.p
 	a := p.nextClosed()
-	if a.Messages = p.quotas[u.phase].take(a.Messages); a.Messages == 0 {
+	a.Messages = p.quotas[u.phase].take(a.Messages)
+	if a.Messages == 0 {
 		return false
 	}
 	a.At, a.Phase = min(p.clock.Elapsed(), p.clock.To(u.phase)-1), u.phase // the phase may just have ended

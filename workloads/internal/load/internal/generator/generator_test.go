@@ -102,7 +102,8 @@ func account(t *testing.T, g *Generator) (a *accounting.Aggregator, round func(t
 	return a, func(tallies bool) {
 		r, err := g.Report(t.Context(), observation.Request{At: g.clock.Elapsed(), Tallies: tallies})
 		must(t, err)
-		if must(t, a.Add(g.clock.Elapsed(), []*observation.Report{r})); tallies {
+		must(t, a.Add(g.clock.Elapsed(), []*observation.Report{r}))
+		if tallies {
 			a.Collect(false, nil)
 		}
 	}
@@ -133,7 +134,10 @@ func TestNoAllocationPerMessage(t *testing.T) {
 			t.Errorf("topic %s: %g allocations to send and receive %d messages, want none", topic, n, perRound)
 		}
 		for tallies, limit := range map[bool]float64{false: 10, true: 50} {
-			if n := testing.AllocsPerRun(5, func() { send(); round(tallies) }); n > limit {
+			if n := testing.AllocsPerRun(5, func() {
+				send()
+				round(tallies)
+			}); n > limit {
 				t.Errorf("topic %s, tallies %v: %g allocations in a round of %d messages", topic, tallies, n, perRound)
 			}
 		}

@@ -109,7 +109,8 @@ func (m *member) recordDelivery(r *driver.Received, now time.Time) (id payload.I
 	if !own {
 		return id, false, false
 	}
-	if failed = m.spec.Fail.Share > 0 && payload.ShouldFail(m.spec.Fail, m.layout.Plan.Seed, m.index, id, r.Attempt); failed {
+	failed = m.spec.Fail.Share > 0 && payload.ShouldFail(m.spec.Fail, m.layout.Plan.Seed, m.index, id, r.Attempt)
+	if failed {
 		o.journal.RecordHandlerFailure(m.subscriber, id, now.UnixNano())
 	}
 	return id, true, failed

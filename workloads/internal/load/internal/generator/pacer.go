@@ -49,7 +49,8 @@ func (p *pacer) run() {
 	a, more := p.schedule.Next()
 	for k := range p.clock.Phases {
 		own := arrival.InPhase(p.layout.Plan, p.group, &p.clock.Phases[k])
-		if p.flush(); own == nil || !p.clock.AwaitLayout(k) {
+		p.flush()
+		if own == nil || !p.clock.AwaitLayout(k) {
 			continue
 		}
 		if own.Max {
@@ -63,7 +64,8 @@ func (p *pacer) run() {
 			if !open {
 				p.schedule.SkipPhase()
 			}
-			if a, more = p.schedule.Next(); open {
+			a, more = p.schedule.Next()
+			if open {
 				p.send(due, more && a.At-early <= p.now)
 			}
 		}
@@ -119,7 +121,8 @@ func (p *pacer) send(a arrival.Arrival, more bool) {
 	if !p.ownsMessage(a.Index) {
 		return
 	}
-	if a.Messages = p.quotas[a.Phase].take(a.Messages); a.Messages == 0 {
+	a.Messages = p.quotas[a.Phase].take(a.Messages)
+	if a.Messages == 0 {
 		return
 	}
 	m := p.poolFor(a).get()
@@ -158,7 +161,8 @@ func (p *pacer) transmit(m *driver.Message, a arrival.Arrival, token any, more b
 	if !free { // the sequencer owns m and may have sent it already, so do not touch m
 		return
 	}
-	if m.Called = p.clock.Start.Add(now); buffer {
+	m.Called = p.clock.Start.Add(now)
+	if buffer {
 		p.enqueue(i, m)
 	} else {
 		i.producer.Send(m)

@@ -70,7 +70,8 @@ func BenchmarkPacer(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				a, _ := p.schedule.Next()
-				if p.send(a, false); a.Number%20_000 == 0 { // a round, which is not the pacer's work
+				p.send(a, false)
+				if a.Number%20_000 == 0 { // a round, which is not the pacer's work
 					b.StopTimer()
 					must(b, l.Import([]*ledger.Entries{g.observer.journal.Take(time.Now().UnixNano(), false)}))
 					b.StartTimer()

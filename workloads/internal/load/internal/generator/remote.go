@@ -56,7 +56,8 @@ func Serve(conn *rpc.Conn, g Control) {
 	reports := gob.NewEncoder(&encoded)
 	reportMethod.Handle(conn, func(ctx context.Context, request observation.Request) ([]byte, error) {
 		r, err := g.Report(ctx, request)
-		if encoded.Reset(); err == nil {
+		encoded.Reset()
+		if err == nil {
 			err = reports.Encode(r)
 		}
 		return encoded.Bytes(), err

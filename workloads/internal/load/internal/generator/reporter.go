@@ -153,7 +153,8 @@ func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
 	out.Tallies = r.observer.recorder.Export(func(phase int, t *recorder.Tally) {
 		own := recorder.Tally{Used: true}
 		own.Hist[recorder.Lateness], own.Outcomes = t.Hist[recorder.Lateness], t.Outcomes
-		if r.lateness.Add(&own); !r.clock.Phases[phase].Warmup {
+		r.lateness.Add(&own)
+		if !r.clock.Phases[phase].Warmup {
 			r.measured.Add(&own)
 		}
 	})

@@ -58,7 +58,8 @@ func (w *sendWindow) release(o driver.Outcome, sent, now time.Time) {
 		w.size, w.failedAt, w.resizedAt = max(1, w.size*3/4), now, now
 	case o == driver.Acked && !sent.Before(w.resizedAt): // earlier sends show the effect of the old size
 		w.sum += now.Sub(sent)
-		if w.results++; w.results >= w.size {
+		w.results++
+		if w.results >= w.size {
 			w.endRound(now)
 		}
 		if w.size != size {
@@ -128,10 +129,12 @@ func (p *pacer) saturate(k int) {
 		full := false
 		for a.At = p.now; p.sent < maxBuffered && a.At < min(p.now+maxPass, p.clock.To(k)); a.At = p.clock.Elapsed() {
 			pool := p.poolFor(a)
-			if full = !w.acquire(pool.isStocked()); full {
+			full = !w.acquire(pool.isStocked())
+			if full {
 				break
 			}
-			if a.Phase, a.Messages = k, p.quotas[k].take(a.Messages); a.Messages == 0 {
+			a.Phase, a.Messages = k, p.quotas[k].take(a.Messages)
+			if a.Messages == 0 {
 				return
 			}
 			p.transmit(pool.get(), a, w, true)

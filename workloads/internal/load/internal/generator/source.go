@@ -168,8 +168,11 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *produ
 		hash := payload.KeyHash(m.Key)
 		m.Queue = int32(hash & math.MaxInt32) // the driver reduces it modulo the number of queues
 		m.TopicIndex = int32(hash >> 32 * uint64(len(i.topics.Names)) >> 32)
-	} else if i.nextTopic++; i.nextTopic == len(i.topics.Names) {
-		i.nextTopic = 0
+	} else {
+		i.nextTopic++
+		if i.nextTopic == len(i.topics.Names) {
+			i.nextTopic = 0
+		}
 	}
 	m.Topic, m.Producer, m.Sequence, m.Phase, m.Token = i.topics.Names[m.TopicIndex], i.number, i.sequence, a.Phase, token
 	i.sequence += int64(m.Messages())

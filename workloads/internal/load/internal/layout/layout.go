@@ -48,7 +48,10 @@ func New(cfg Config) *Layout {
 // IsUnknown reports whether any of these broker settings could not be read. The layout then uses the setting's default
 // value, and no finding may depend on that value.
 func (l *Layout) IsUnknown(keys ...string) bool {
-	return slices.ContainsFunc(keys, func(key string) bool { value, listed := l.Broker[key]; return listed && value == "" })
+	return slices.ContainsFunc(keys, func(key string) bool {
+		value, listed := l.Broker[key]
+		return listed && value == ""
+	})
 }
 
 // TotalQueues returns how many queues the topics of the plan have on each broker.

@@ -143,7 +143,8 @@ func (t *Timeline) PauseEnd(group int, at time.Duration) time.Duration {
 		return math.MinInt64
 	}
 	first := t.firstOccurrence(group, func(c *workloads.Consumer) workloads.Every { return c.Pause })
-	if at = min(at, t.LoadEnd()-1); at < first {
+	at = min(at, t.LoadEnd()-1)
+	if at < first {
 		return math.MinInt64
 	}
 	return at - (at-first)%every.Period + every.For

@@ -174,7 +174,8 @@ func (d *Detector) keep(o results.Outage) {
 	if o.EndMillis() > d.MeasuredFrom.Milliseconds() {
 		d.totals[o.Clients] = d.totals[o.Clients].Plus(results.OutageTotals{Count: 1, MaxMillis: o.Millis, TotalMillis: o.Millis, Open: o.Open})
 	}
-	if d.outages = append(d.outages, o); len(d.outages) > results.MaxOutages {
+	d.outages = append(d.outages, o)
+	if len(d.outages) > results.MaxOutages {
 		slices.SortStableFunc(d.outages, func(a, b results.Outage) int { return cmp.Compare(b.Millis, a.Millis) })
 		d.outages = d.outages[:results.MaxOutages]
 	}

@@ -34,7 +34,8 @@ func (s *send) in(from, to time.Duration) bool { return s.called >= from && s.ca
 // fail makes the sends to broker a fail for a time.
 func (s *send) fail(from, to time.Duration, o driver.Outcome) {
 	if s.in(from, to) && s.broker == "a" {
-		if s.outcome = o; o == driver.Timeout {
+		s.outcome = o
+		if o == driver.Timeout {
 			s.ended = s.called + 3*sec
 		}
 	}
@@ -74,7 +75,8 @@ func (c scenario) run() (d *Detector, events []results.LiveEvent) {
 	add := func(at time.Duration, f func(*Log)) { rounds[at/(100*ms)] = append(rounds[at/(100*ms)], f) }
 	for n, at := 0, time.Duration(0); at < length; n, at = n+1, at+cmp.Or(c.every, 5*ms) {
 		s := &send{n: n, broker: brokers[n%2], called: at, ended: at + ms, delivered: at + 2*ms}
-		if c.change(s); s.called == never {
+		c.change(s)
+		if s.called == never {
 			continue
 		}
 		add(s.ended, func(l *Log) { l.AddResult(slices.Index(brokers, s.broker), s.outcome, false, s.called, s.ended) })
@@ -117,7 +119,10 @@ func hold(from, to time.Duration) func(*Detector) {
 var scenarios = map[string]scenario{
 	"frozen": {change: func(s *send) { s.freeze(10*sec, 15*sec) }, want: "pa 10000+5000±10 ca 10000+5000±10"},
 	"frozen without timeouts, and sends are dropped": {
-		change: func(s *send) { s.freeze(10*sec, 12*sec); s.skip(10100*ms, 12*sec) }, want: "pa 10000+2000±10 ca 10000+2000±10",
+		change: func(s *send) {
+			s.freeze(10*sec, 12*sec)
+			s.skip(10100*ms, 12*sec)
+		}, want: "pa 10000+2000±10 ca 10000+2000±10",
 	},
 	"replaced before the first timeout": {
 		change: func(s *send) { s.fail(10*sec, 12*sec, driver.Timeout) }, want: "pa 10000+2000±10 ca 10000+2000±10",
@@ -129,28 +134,42 @@ var scenarios = map[string]scenario{
 	},
 	"frozen from the start": {change: func(s *send) { s.freeze(0, 5*sec) }, want: "pa 0+5000±10 ca 0+5000±10"},
 	"stored, but not acknowledged": {
-		length: 27 * sec, change: func(s *send) { s.stored = true; s.fail(10*sec, never, driver.Timeout) }, want: "pa 10000+19990±10 open",
+		length: 27 * sec, change: func(s *send) {
+			s.stored = true
+			s.fail(10*sec, never, driver.Timeout)
+		}, want: "pa 10000+19990±10 open",
 	},
 	"never reachable": {change: func(s *send) { s.fail(0, never, driver.Unsent) }, want: "pa 0+29990±10 open"},
 	"no route at the start": {change: func(s *send) {
-		if s.broker = "a"; s.in(0, sec) {
+		s.broker = "a"
+		if s.in(0, sec) {
 			s.broker, s.outcome = results.Unattributed, driver.Unsent
 		}
 	}, want: "pa 0+1000±10 ca 0+1000±10"},
 	"frozen between two bursts": {
-		change: func(s *send) { s.freeze(10*sec, 13*sec); s.skip(10*sec, 11*sec) }, want: "pa 11000+2000±1010 ca 11000+2000±1010",
+		change: func(s *send) {
+			s.freeze(10*sec, 13*sec)
+			s.skip(10*sec, 11*sec)
+		}, want: "pa 11000+2000±1010 ca 11000+2000±1010",
 	},
 	"the load pauses in an outage": {
-		change: func(s *send) { s.fail(10*sec, 12*sec, driver.Rejected); s.skip(12*sec, 20*sec) },
-		want:   "pa 10000+1990±10 open ca 10000+1990±10 open",
+		change: func(s *send) {
+			s.fail(10*sec, 12*sec, driver.Rejected)
+			s.skip(12*sec, 20*sec)
+		},
+		want: "pa 10000+1990±10 open ca 10000+1990±10 open",
 	},
 	"failures name no broker": {change: func(s *send) {
-		if s.fail(10*sec, 12*sec, driver.Unsent); s.outcome != driver.Acked {
+		s.fail(10*sec, 12*sec, driver.Unsent)
+		if s.outcome != driver.Acked {
 			s.broker = results.Unattributed
 		}
 	}, want: "pa 10000+2000±10 ca 10000+2000±10"},
 	"a quick change of master": {
-		change:  func(s *send) { s.fail(9950*ms, 9960*ms, driver.Busy); s.fail(10*sec, 10030*ms, driver.Busy) },
+		change: func(s *send) {
+			s.fail(9950*ms, 9960*ms, driver.Busy)
+			s.fail(10*sec, 10030*ms, driver.Busy)
+		},
 		prepare: func(d *Detector) { d.AddRouteChange("a", "a1", "a2", 9900*ms, 10150*ms) }, want: "pa 10000+30±10 ca 10000+30±10",
 	},
 	"out of the route without an error": {change: func(s *send) {
@@ -183,7 +202,11 @@ var scenarios = map[string]scenario{
 		}
 	}},
 	"brief flow control": {change: func(s *send) { s.fail(10*sec, 10500*ms, driver.Busy) }},
-	"slow, with a pause": {change: func(s *send) { s.ended += 2 * sec; s.delivered += 2500 * ms; s.skip(10*sec, 20*sec) }},
+	"slow, with a pause": {change: func(s *send) {
+		s.ended += 2 * sec
+		s.delivered += 2500 * ms
+		s.skip(10*sec, 20*sec)
+	}},
 	"scattered errors, with a pause": {change: func(s *send) {
 		if r := rand.New(rand.NewPCG(1, uint64(s.n))); r.IntN(5) == 0 {
 			s.fail(0, never, []driver.Outcome{driver.Timeout, driver.Broken, driver.Busy}[r.IntN(3)])
@@ -201,7 +224,10 @@ var scenarios = map[string]scenario{
 			s.called, s.ended, s.delivered = 15*sec, 15*sec, 15020*ms
 		}
 	}},
-	"the process stalls": {change: func(s *send) { s.freeze(10*sec, 12*sec); s.skip(10005*ms, 12*sec) }, prepare: func(d *Detector) {
+	"the process stalls": {change: func(s *send) {
+		s.freeze(10*sec, 12*sec)
+		s.skip(10005*ms, 12*sec)
+	}, prepare: func(d *Detector) {
 		h := Heartbeat{last: 9980 * ms}
 		h.Beat(12110 * ms)
 		d.Add(h.Stalls...)
@@ -216,7 +242,8 @@ func TestScenarios(t *testing.T) {
 		var got []string
 		live := results.OutagesOf([]results.Point{{EndMillis: 29990, Events: append(events, last...)}})
 		for _, o := range outages {
-			if got = append(got, fmt.Sprintf("%.1s%s %d+%d±%d", o.Clients, o.Broker, o.AtMillis, o.Millis, o.ResolutionMillis)); o.Open {
+			got = append(got, fmt.Sprintf("%.1s%s %d+%d±%d", o.Clients, o.Broker, o.AtMillis, o.Millis, o.ResolutionMillis))
+			if o.Open {
 				got = append(got, "open")
 			}
 		}

@@ -61,7 +61,8 @@ func (l *Log) AddResult(broker int, o driver.Outcome, request bool, called, at t
 	case driver.NoReply: // the time until a reply depends on the consumers
 		return
 	case driver.Acked:
-		if kind = Acked; request {
+		kind = Acked
+		if request {
 			called = at
 		}
 	case driver.Broken, driver.Unsent:

@@ -50,7 +50,8 @@ func (t *brokerTable) find(name string) broker {
 		return broker{index: otherBrokers}
 	}
 	t.mu.Lock()
-	if known = *t.known.Load(); known[name].index == 0 && len(known) < firstNamed+results.MaxBrokers {
+	known = *t.known.Load()
+	if known[name].index == 0 && len(known) < firstNamed+results.MaxBrokers {
 		b := broker{strings.Clone(name), len(t.names)}
 		next := maps.Clone(known)
 		next[b.name], t.names = b, append(t.names, b.name)

@@ -225,7 +225,8 @@ func (t *Tally) recordEach(measure Measure, d time.Duration, m *driver.Message) 
 func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 	m, d := ReceiveLatency, r.Latency
 	if r.Delayed {
-		if m = DeliveryError; l.DueUnknown {
+		m = DeliveryError
+		if l.DueUnknown {
 			d = -1 // counted, but in no histogram
 		}
 	}
@@ -247,7 +248,8 @@ func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 		t.Record(PriorityLatency+Measure(min(r.Priority, workloads.MaxPriority)), d, 1)
 	}
 	if m == DeliveryError {
-		if c.Delayed++; d < 0 && !l.DueUnknown {
+		c.Delayed++
+		if d < 0 && !l.DueUnknown {
 			t.Record(deliveryEarly, -d, 1)
 		}
 	}

@@ -52,7 +52,8 @@ func TestHistogramMatchesHDR(t *testing.T) {
 	if got := sum.Export(); got == nil || got.TotalCount() != want.TotalCount()+1 {
 		t.Error("a time beyond the longest was lost")
 	}
-	if sum.reset(); sum.Count() != 0 || sum.Max() != 0 || sum.Export() != nil {
+	sum.reset()
+	if sum.Count() != 0 || sum.Max() != 0 || sum.Export() != nil {
 		t.Error("a reset histogram is not empty")
 	}
 	for _, p := range sum.pages {

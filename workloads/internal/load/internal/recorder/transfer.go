@@ -85,7 +85,8 @@ func appendNumbers(b []byte, all ...int64) []byte {
 
 // appendTo appends the total and, unless the total is 0, the pairs of every page.
 func (h *Histogram) appendTo(b []byte) []byte {
-	if b = appendNumbers(b, h.Count()); h.Count() == 0 {
+	b = appendNumbers(b, h.Count())
+	if h.Count() == 0 {
 		return b
 	}
 	pairs := make([]byte, 0, 2*pageCounts)
@@ -94,7 +95,8 @@ func (h *Histogram) appendTo(b []byte) []byte {
 		for slot, last := 0, 0; page != nil && slot < pageCounts; slot++ {
 			for n := page[slot]; n > 0; {
 				step, count := min(slot-last, math.MaxUint8), min(n, math.MaxUint8)
-				if last += step; last < slot {
+				last += step
+				if last < slot {
 					count = 0
 				}
 				pairs, n = append(pairs, byte(step), byte(count)), n-count
