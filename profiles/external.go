@@ -143,9 +143,13 @@ func (c *externalCluster) FetchOffsets(ctx context.Context, r *Roles) {
 
 func (c *externalCluster) Nodes() []Node {
 	all := slices.Clone(c.nodes)
-	addresses, role, group := c.profile.NameServers, RoleNameServer, ""
+	addresses := c.profile.NameServers
+	role := RoleNameServer
+	group := ""
 	if !c.profile.System.HasNameServers() {
-		addresses, role, group = c.profile.Endpoints, RoleBroker, target.PeerGroup
+		addresses = c.profile.Endpoints
+		role = RoleBroker
+		group = target.PeerGroup
 	}
 	for _, address := range addresses {
 		if !slices.ContainsFunc(all, func(n Node) bool { return n.Address == address }) {
@@ -228,7 +232,8 @@ func (c *externalCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, e
 		return nil, i18n.Errorf("%s: %w", f, err)
 	}
 	e := newEffect(f)
-	e.Nodes, e.At = []Node{n}, time.Now()
+	e.Nodes = []Node{n}
+	e.At = time.Now()
 	injectErr := c.apply(n, injectCommand(f.Action))
 	e.Uncertainty = time.Since(e.At)
 	go func() {

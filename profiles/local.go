@@ -161,7 +161,8 @@ func (c *localCluster) createDirs() (err error) {
 func (c *localCluster) createSlots() (err error) {
 	for i, spec := range c.profile.Nodes {
 		s := &nodeSlot{index: i, spec: spec, portOffsets: c.launcher.PortOffsets(i)}
-		s.Dir, s.ConfigFile = filepath.Join(c.opt.Data, spec.Name), filepath.Join(c.opt.Data, spec.Name+".conf")
+		s.Dir = filepath.Join(c.opt.Data, spec.Name)
+		s.ConfigFile = filepath.Join(c.opt.Data, spec.Name+".conf")
 		c.slots = append(c.slots, s)
 		if c.opt.Pprof && c.profile.spec().KindOf(&spec) == Go {
 			if s.PprofPort, err = reservePorts(spec.Role, []int{0}); err != nil {

@@ -46,7 +46,9 @@ func TestMain(m *testing.M) {
 
 // runFakeNode listens where its config file says, and behaves according to mode.
 func runFakeNode(mode string, args []string) int {
-	role, conf, dir := args[0], readProperties(args[len(args)-1]), filepath.Dir(args[len(args)-1])
+	role := args[0]
+	conf := readProperties(args[len(args)-1])
+	dir := filepath.Dir(args[len(args)-1])
 	if mode == "late" && role == RoleBroker {
 		waitUntil(func() bool { return exists(filepath.Join(dir, "taken")) })
 	}
@@ -169,7 +171,9 @@ func TestStartAndStop(t *testing.T) {
 	var dir, temp, told string
 	parent := filepath.Join(t.TempDir(), "disk")
 	c, err := start(t, "node", func(p *Profile, o *Options) {
-		dir, o.Data, o.Temp = o.Dir, "", parent
+		dir = o.Dir
+		o.Data = ""
+		o.Temp = parent
 		p.MaxProcs = 3
 		o.Temporary = func(dir string) {
 			if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {

@@ -16,7 +16,8 @@ import (
 
 // createSandboxes creates the sandboxes and the relay that Options.Faults need.
 func (c *localCluster) createSandboxes() (err error) {
-	network, powerCut := false, slices.Contains(c.opt.Faults, faults.PowerCut)
+	network := false
+	powerCut := slices.Contains(c.opt.Faults, faults.PowerCut)
 	for _, a := range c.opt.Faults {
 		if why := c.profile.Unsupported(string(a)); !why.IsZero() {
 			return i18n.Errorf("%s: %s", a, why)
@@ -51,9 +52,12 @@ const standbyPollInterval = 50 * time.Millisecond
 // it. It closes p.reachable when the ports of clients are first open, and returns when the process exits.
 // mainPort and standby are parameters because the slot's next start may change them before relayPorts has returned.
 func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, standby, restart bool) {
-	start, terminating, reported := time.Now(), p.terminating, false
+	start := time.Now()
+	terminating := p.terminating
+	reported := false
 	for {
-		listening, allListening := chaos.ListeningPorts(p.PID()), true
+		listening := chaos.ListeningPorts(p.PID())
+		allListening := true
 		for _, offset := range s.portOffsets {
 			port := mainPort + offset
 			allListening = allListening && listening[port]

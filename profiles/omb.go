@@ -68,7 +68,8 @@ func (d *ombDecoder) user(accessKey, secretKey string) (name, secret string) {
 
 func (d *ombDecoder) decode() {
 	p := d.profile
-	p.Kind, p.Description = External, "a driver file of the OpenMessaging Benchmark"
+	p.Kind = External
+	p.Description = "a driver file of the OpenMessaging Benchmark"
 	p.Name = cmp.Or(strings.Trim(notInName.ReplaceAllString(d.textOf("name"), "-"), "-_"), "omb")
 	p.NameServers, p.Cluster = d.addresses("namesrvAddr"), d.textOf("clusterName")
 	p.Access.AccessKey, p.Access.SecretKey = d.user("accessKey", "secretKey")

@@ -32,7 +32,10 @@ func TestOMBDriverFiles(t *testing.T) {
 			Producers: target.ProducerDefaults{Delay: 9 * time.Second},
 		},
 	} {
-		want.Name, want.Kind, want.NameServers, want.Cluster = "My-Cluster", External, []string{"a:1", "b:2"}, "c"
+		want.Name = "My-Cluster"
+		want.Kind = External
+		want.NameServers = []string{"a:1", "b:2"}
+		want.Cluster = "c"
 		got, err := parse("d.yaml", []byte(text))
 		if diff := cmp.Diff(&want, got, cmpopts.EquateEmpty(), cmpopts.IgnoreFields(Profile{}, "Description")); err != nil || diff != "" {
 			t.Errorf("%s%v\n%s", text, err, diff)

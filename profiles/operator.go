@@ -151,7 +151,9 @@ func (o *LocalOperator) runCommand(node string, a faults.Action) error {
 	if output, err := os.CreateTemp("", "rmqbench-command-"); err == nil { // a full TMPDIR must not keep a node down
 		defer output.Close()
 		defer os.Remove(output.Name()) //nolint:errcheck // a small file in TMPDIR
-		cmd.Stdout, cmd.Stderr, outputPath = output, output, output.Name()
+		cmd.Stdout = output
+		cmd.Stderr = output
+		outputPath = output.Name()
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }

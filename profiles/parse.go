@@ -120,7 +120,8 @@ func (d *decoder) startedKinds() (names []string) {
 
 // decodeNode decodes an entry of nodes, and returns one node for each of its replicas.
 func (d *decoder) decodeNode(n *yamlNode) []NodeSpec {
-	spec, replicas := NodeSpec{}, 0
+	spec := NodeSpec{}
+	replicas := 0
 	known := fields{
 		"name":     func(n *yamlNode) { spec.Name = d.name(n) },
 		"role":     func(n *yamlNode) { spec.Role = d.choice(n, RoleNameServer, RoleBroker, RoleController, RoleProxy) },
@@ -175,7 +176,8 @@ func (d *decoder) checkProfile(root *yamlNode) {
 		d.failf(root, "%v", err)
 		return
 	}
-	names, nodeAt := map[string]bool{}, map[string]string{}
+	names := map[string]bool{}
+	nodeAt := map[string]string{}
 	for _, n := range p.Nodes {
 		failIf(names[n.Name], "two nodes are called %s", n.Name)
 		names[n.Name] = true

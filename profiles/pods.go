@@ -79,7 +79,8 @@ func (c *podCluster) listNodes(ctx context.Context, groups []Group) (nodes []pod
 		for _, address := range addresses {
 			n := podNode{Node: Node{Name: address, Role: role, Kind: External, Group: group, Address: address}}
 			if pod := podAt(resolveIP(ctx, address), pods); pod != nil {
-				n.Name, n.ready = pod.Metadata.Name, isReady(pod)
+				n.Name = pod.Metadata.Name
+				n.ready = isReady(pod)
 			}
 			nodes = append(nodes, n)
 		}
@@ -164,7 +165,9 @@ func (c *podCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, error)
 	ready := max(1, len(readyPeers(*c.known.Load(), n)))
 	op := Operation{Action: injectCommand(f.Action), Node: n.Name, IP: resolveIP(ctx, n.Address)}
 	e := newEffect(f)
-	e.Nodes, e.At, e.DeletedPod = []Node{n}, time.Now(), true
+	e.Nodes = []Node{n}
+	e.At = time.Now()
+	e.DeletedPod = true
 	if err := c.operator.Apply(ctx, op); err != nil {
 		c.endFault(e, nil)
 		return nil, i18n.Errorf("%s: %w", f, err)

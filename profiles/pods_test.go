@@ -33,7 +33,9 @@ func (k *fakePods) Pods(context.Context) ([]kubectl.Pod, error) {
 	defer k.mu.Unlock()
 	listed := k.pod
 	if !listed.Metadata.DeletionTimestamp.IsZero() {
-		k.master, k.slave, k.pod = "192.0.2.2:1", k.next, runningPod("broker-new", "127.0.0.1")
+		k.master = "192.0.2.2:1"
+		k.slave = k.next
+		k.pod = runningPod("broker-new", "127.0.0.1")
 	}
 	return []kubectl.Pod{listed}, nil
 }
@@ -41,7 +43,8 @@ func (k *fakePods) Pods(context.Context) ([]kubectl.Pod, error) {
 func (k *fakePods) Apply(_ context.Context, op Operation) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.applied, k.pod.Metadata.DeletionTimestamp = append(k.applied, op), time.Now()
+	k.applied = append(k.applied, op)
+	k.pod.Metadata.DeletionTimestamp = time.Now()
 	return nil
 }
 
@@ -55,7 +58,9 @@ func (k *fakePods) respond(_ string, request *protocol.Command) (protocol.Header
 }
 
 func runningPod(name, ip string) (p kubectl.Pod) {
-	p.Metadata.Name, p.Status.PodIP, p.Status.Phase = name, ip, "Running"
+	p.Metadata.Name = name
+	p.Status.PodIP = ip
+	p.Status.Phase = "Running"
 	p.Status.Conditions = []kubectl.Condition{{Type: "Ready", Status: "True"}}
 	return p
 }

@@ -91,7 +91,8 @@ func (w *fakeCluster) read() {
 		conf := readProperties(file)
 		switch {
 		case conf["brokerName"] != "":
-			address, group := target.Loopback+":"+conf["listenPort"], conf["brokerName"]
+			address := target.Loopback + ":" + conf["listenPort"]
+			group := conf["brokerName"]
 			w.brokers[group] = append(w.brokers[group], address)
 			if w.masters[group] == "" {
 				w.masters[group] = address
@@ -244,7 +245,8 @@ func TestTargetsByRole(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.FetchOffsets(t.Context(), r)
-	one, two := node(c, "broker-a-1").Address, node(c, "broker-a-2").Address
+	one := node(c, "broker-a-1").Address
+	two := node(c, "broker-a-2").Address
 	want := &Roles{Leader: node(c, "controller-2").Address, Groups: []Group{{
 		Name: "broker-a", Master: two, Epoch: 7,
 		Replicas: []Replica{{Address: two, InSync: true, Offset: 42}, {Address: one, ID: 1, InSync: true, Offset: 42}},

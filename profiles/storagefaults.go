@@ -38,7 +38,8 @@ func (c *localCluster) cutPower(ctx context.Context, e *Effect) (finish func() e
 	c.mu.Lock()
 	for _, s := range slots {
 		s.proc.exitExpected.Store(true)
-		processes, e.Nodes = append(processes, s.proc), append(e.Nodes, s.proc.node)
+		processes = append(processes, s.proc)
+		e.Nodes = append(e.Nodes, s.proc.node)
 	}
 	c.mu.Unlock()
 	// No node may react to the death of another, or to the errors of a disk without power.

@@ -22,7 +22,8 @@ func TestDeleteTopicWithCredentials(t *testing.T) {
 	}})
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute, Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"}})
 	defer client.Close()
-	ctx, names := t.Context(), admin.At(client, c.NameServer())
+	ctx := t.Context()
+	names := admin.At(client, c.NameServer())
 	if resp, err := client.Invoke(ctx, c.Controllers()[0], &protocol.Command{Code: protocol.CodeCleanBrokerData}); err != nil || resp.Status != protocol.RespNoPermission {
 		t.Errorf("a change at a controller: %v, %v", resp, err)
 	}

@@ -44,7 +44,9 @@ func TestPortMapping(t *testing.T) {
 	for _, recipe := range []string{"Advertise", "updateBrokerConfig"} {
 		t.Run(recipe, func(t *testing.T) {
 			t.Parallel()
-			names, broker, grpc := proxytest.NewForwarder(t), proxytest.NewForwarder(t), proxytest.NewForwarder(t)
+			names := proxytest.NewForwarder(t)
+			broker := proxytest.NewForwarder(t)
+			grpc := proxytest.NewForwarder(t)
 			cfg := refbroker.Config{
 				Proxy: true, Network: containerNetwork{vnet.OrTCP(nil), []string{names.Addr(), broker.Addr(), grpc.Addr()}},
 				Broker: map[string]string{

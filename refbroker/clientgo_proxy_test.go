@@ -24,7 +24,10 @@ func TestClientGoBehindProxy(t *testing.T) {
 	c := startCluster(t, refbroker.Config{})
 	createTopic(t, c, "T", 4)
 	cfg := proxy.DefaultConfig()
-	cfg.NamesrvAddr, cfg.BindAddress, cfg.GrpcServerPort, cfg.RemotingListenPort = c.NameServer(), "127.0.0.1", 0, 0
+	cfg.NamesrvAddr = c.NameServer()
+	cfg.BindAddress = "127.0.0.1"
+	cfg.GrpcServerPort = 0
+	cfg.RemotingListenPort = 0
 	cfg.RequestTimeout = time.Minute
 	cfg.RemotingAccessAddr = "localhost" // clients must see it as another server than 127.0.0.1, which gives them routes
 	front, err := proxy.New(cfg, "", slog.New(slog.DiscardHandler))
@@ -41,7 +44,8 @@ func TestClientGoBehindProxy(t *testing.T) {
 	}
 	names := []string{front.RemotingAddr()}
 	p := newProducer(t, c, producer.WithNameServer(names))
-	one, two := newInbox(), newInbox()
+	one := newInbox()
+	two := newInbox()
 	newConsumer(t, c, "g", "T", "*", one.take, consumer.WithNameServer(names))
 	leaving := newConsumer(t, c, "g", "T", "*", two.take, consumer.WithNameServer(names))
 	members := func() int {

@@ -104,7 +104,8 @@ var ErrNoBroker = errors.New("no such broker")
 // and its initial topics. ctx limits only the start. The cluster must be stopped with Stop. A process may
 // run many clusters, which are independent of each other.
 func Start(ctx context.Context, cfg Config) (*Cluster, error) {
-	cfg.Log, cfg.Brokers = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), cmp.Or(cfg.Brokers, 1)
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.Brokers = cmp.Or(cfg.Brokers, 1)
 	if cfg.Brokers < 0 || cfg.Brokers > maxBrokers {
 		return nil, fmt.Errorf("start cluster: %d brokers, want 1 to %d", cfg.Brokers, maxBrokers)
 	}

@@ -40,7 +40,8 @@ func TestRestartEveryNode(t *testing.T) {
 			t.Parallel()
 			c := startCluster(t, refbroker.Config{Slaves: 1, Controllers: 1, Proxy: true})
 			must(t, c.CreateTopic(t.Context(), "Popped", 1))
-			brokers, left := c.Brokers(), map[string]bool{}
+			brokers := c.Brokers()
+			left := map[string]bool{}
 			for _, addr := range []string{c.NameServer(), c.Controllers()[0], brokers[0].Addr, brokers[1].Addr, c.Proxy()} {
 				sendTo(t, c, "Popped", addr)
 				left[addr] = true
@@ -104,7 +105,8 @@ func TestCreateTopicAndGroup(t *testing.T) {
 func TestInterceptDelaysAndDrops(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, refbroker.Config{})
-	addr, client := c.Brokers()[0].Addr, newClient(t, nil)
+	addr := c.Brokers()[0].Addr
+	client := newClient(t, nil)
 	const code = protocol.CodeGetBrokerRuntimeInfo
 	request := func() <-chan error {
 		done := make(chan error, 1)
@@ -112,7 +114,8 @@ func TestInterceptDelaysAndDrops(t *testing.T) {
 		return done
 	}
 
-	seen, proceed := make(chan string, 1), make(chan struct{})
+	seen := make(chan string, 1)
+	proceed := make(chan struct{})
 	remove := c.Intercept(code, func(r *remoting.Request) bool {
 		seen <- r.Conn.Local().String()
 		<-proceed

@@ -71,7 +71,9 @@ func TestRequestFieldsOfJava(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ours, missing, total := headerKeys(mustLoadSource(t)), map[string]bool{}, 0
+	ours := headerKeys(mustLoadSource(t))
+	missing := map[string]bool{}
+	total := 0
 	for _, class := range regexp.MustCompile(`(?s)class [\w.]+\.(\w+) .*?\n}`).FindAllStringSubmatch(string(out), -1) {
 		name := strings.Replace(class[1], "RequestHeader", "", 1)
 		our, renamed := ourHeaders[name]
@@ -97,7 +99,8 @@ func TestRequestFieldsOfJava(t *testing.T) {
 
 // headerKeys returns the keys of each header, by its name in lower case and without "RequestHeader".
 func headerKeys(s *source) map[string]map[string]bool {
-	all, scope := map[string]map[string]bool{}, s.packages["protocol"].Scope()
+	all := map[string]map[string]bool{}
+	scope := s.packages["protocol"].Scope()
 	for _, name := range scope.Names() {
 		keys := map[string]bool{}
 		walk(scope.Lookup(name).Type(), map[types.Type]bool{}, func(_ string, _ *types.Var, tag reflect.StructTag) {

@@ -187,7 +187,8 @@ func walk(t types.Type, seen map[types.Type]bool, f func(name string, field *typ
 
 // requestTypes returns the headers and bodies of remoting requests, and the requests of the proxy's gRPC methods.
 func (s *source) requestTypes() []types.Type {
-	all, scope := slices.Clone(s.bodies), s.packages["protocol"].Scope()
+	all := slices.Clone(s.bodies)
+	scope := s.packages["protocol"].Scope()
 	for _, name := range scope.Names() {
 		if t, ok := scope.Lookup(name).(*types.TypeName); ok && !t.IsAlias() && strings.HasSuffix(name, "Header") && !strings.Contains(name, "Response") {
 			all = append(all, t.Type())
@@ -219,13 +220,16 @@ func mustLoadSource(t *testing.T) *source {
 // Each field of each request is read by a node, or rejected by its decoder, or listed with a reason.
 func TestRequestFields(t *testing.T) {
 	t.Parallel()
-	s, listed := mustLoadSource(t), map[string]bool{}
+	s := mustLoadSource(t)
+	listed := map[string]bool{}
 	for _, names := range unreadFields {
 		for name := range strings.FieldsSeq(names) {
 			listed[name] = true
 		}
 	}
-	seen, total, unread := map[types.Type]bool{}, 0, len(listed)
+	seen := map[types.Type]bool{}
+	total := 0
+	unread := len(listed)
 	for _, request := range s.requestTypes() {
 		walk(request, seen, func(name string, field *types.Var, tag reflect.StructTag) {
 			total++
@@ -250,7 +254,8 @@ var startsNode = regexp.MustCompile(`^(?i:new|open|load|build|start|bind|geometr
 // Each setting of each kind of node is read while the node runs, or else its update is rejected.
 func TestSettingUpdates(t *testing.T) {
 	t.Parallel()
-	s, c := mustLoadSource(t), startCluster(t, refbroker.Config{Controllers: 1})
+	s := mustLoadSource(t)
+	c := startCluster(t, refbroker.Config{Controllers: 1})
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer client.Close()
 	tlsDefaults := conf.Values(new(remoting.DefaultTLSSettings())) // nodes do not show them

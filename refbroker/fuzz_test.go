@@ -133,7 +133,8 @@ func FuzzGRPCPort(f *testing.F) {
 	for _, s := range v2.MessagingService_ServiceDesc.Streams {
 		methods = append(methods, s.StreamName)
 	}
-	topic, group := &v2.Resource{Name: "T"}, &v2.Resource{Name: "g"}
+	topic := &v2.Resource{Name: "T"}
+	group := &v2.Resource{Name: "g"}
 	for _, seed := range []proto.Message{
 		&emptypb.Empty{}, proxytest.SendRequest("T", "m", nil),
 		&v2.AckMessageRequest{Group: group, Topic: topic, Entries: []*v2.AckMessageEntry{{ReceiptHandle: "0 1 1000 0 0 broker-a 0 0 0"}}},

@@ -84,9 +84,12 @@ func (n *node) restart(ctx context.Context) error {
 
 func (c *Cluster) startNameServer(ctx context.Context) error {
 	own := namesrv.DefaultConfig()
-	own.BindAddress, own.ListenPort, own.Hooks = loopback, 0, c.hooks
+	own.BindAddress = loopback
+	own.ListenPort = 0
+	own.Hooks = c.hooks
 	dir := filepath.Join(c.cfg.Dir, "namesrv")
-	own.KVConfigPath, own.ConfigStorePath = filepath.Join(dir, "kvConfig.json"), filepath.Join(dir, "namesrv.properties")
+	own.KVConfigPath = filepath.Join(dir, "kvConfig.json")
+	own.ConfigStorePath = filepath.Join(dir, "namesrv.properties")
 	_ = applySettings("Broker", c.cfg.Broker, &own.Nodes) // the other keys are only for brokers
 	if err := applySettings("NameServer", c.cfg.NameServer, &own); err != nil {
 		return err
@@ -123,7 +126,8 @@ func (c *Cluster) startControllers(ctx context.Context) (err error) {
 		if err = c.tryControllers(ctx); !errors.Is(err, syscall.EADDRINUSE) {
 			return err
 		}
-		err, c.controllers = errors.Join(err, c.stopControllers()), nil
+		err = errors.Join(err, c.stopControllers())
+		c.controllers = nil
 	}
 	return err
 }
@@ -139,7 +143,10 @@ func (c *Cluster) tryControllers(ctx context.Context) error {
 	}
 	for i, addr := range addrs {
 		own := controller.DefaultConfig()
-		own.BindAddress, own.Peers, own.SelfID, own.Hooks = loopback, strings.Join(peers, ";"), "n"+strconv.Itoa(i), c.hooks
+		own.BindAddress = loopback
+		own.Peers = strings.Join(peers, ";")
+		own.SelfID = "n" + strconv.Itoa(i)
+		own.Hooks = c.hooks
 		own.StorePath = filepath.Join(c.cfg.Dir, "controllers")
 		own.ConfigStorePath = filepath.Join(own.StorePath, own.SelfID+".properties")
 		_ = applySettings("Broker", c.cfg.Broker, &own.Nodes) // the other keys are only for brokers
@@ -183,7 +190,8 @@ func (c *Cluster) startBroker(ctx context.Context, name string, replica int) err
 			if err != nil {
 				return nil, err
 			}
-			cfg.ListenPort, cfg.HAListenPort = portOf(n.addr), cmp.Or(cfg.HAListenPort, portOf(free[0]))
+			cfg.ListenPort = portOf(n.addr)
+			cfg.HAListenPort = cmp.Or(cfg.HAListenPort, portOf(free[0]))
 		}
 		b, err := broker.New(cfg, c.cfg.Log)
 		if err != nil {
@@ -207,22 +215,35 @@ func (c *Cluster) startBroker(ctx context.Context, name string, replica int) err
 
 func (c *Cluster) brokerConfig(name string, replica int) broker.Config {
 	own := broker.DefaultConfig()
-	own.BrokerName, own.NamesrvAddr, own.Hooks = name, c.NameServer(), c.hooks
-	own.BrokerIP1, own.BrokerIP2, own.BindAddress, own.ListenPort = loopback, loopback, loopback, 0
+	own.BrokerName = name
+	own.NamesrvAddr = c.NameServer()
+	own.Hooks = c.hooks
+	own.BrokerIP1 = loopback
+	own.BrokerIP2 = loopback
+	own.BindAddress = loopback
+	own.ListenPort = 0
 	own.StorePathRootDir = filepath.Join(c.cfg.Dir, name)
 	if replica > 0 {
 		own.StorePathRootDir += "-" + strconv.Itoa(replica)
 	}
-	own.MappedFileSizeCommitLog, own.MappedFileSizeConsumeQueue = 16<<20, 20*10_000
-	own.MaxHashSlotNum, own.MaxIndexNum = 5_000, 20_000
-	own.WaitTimeMillsInSendQueue, own.OSPageCacheBusyTimeOutMills = longTimeout, longTimeout
-	own.SyncFlushTimeout, own.SlaveTimeout = longTimeout, longTimeout
-	own.SlaveReadEnable, own.SlaveSyncInterval = replica > 0 || len(c.controllers) > 0, 500
+	own.MappedFileSizeCommitLog = 16 << 20
+	own.MappedFileSizeConsumeQueue = 20 * 10_000
+	own.MaxHashSlotNum = 5_000
+	own.MaxIndexNum = 20_000
+	own.WaitTimeMillsInSendQueue = longTimeout
+	own.OSPageCacheBusyTimeOutMills = longTimeout
+	own.SyncFlushTimeout = longTimeout
+	own.SlaveTimeout = longTimeout
+	own.SlaveReadEnable = replica > 0 || len(c.controllers) > 0
+	own.SlaveSyncInterval = 500
 	switch {
 	case len(c.controllers) > 0:
-		own.EnableControllerMode, own.ControllerAddr, own.AllAckInSyncStateSet = true, strings.Join(c.Controllers(), ";"), true
+		own.EnableControllerMode = true
+		own.ControllerAddr = strings.Join(c.Controllers(), ";")
+		own.AllAckInSyncStateSet = true
 	case replica > 0:
-		own.BrokerRole, own.BrokerID = broker.RoleSlave, int64(replica)
+		own.BrokerRole = broker.RoleSlave
+		own.BrokerID = int64(replica)
 	}
 	return own
 }
@@ -270,13 +291,19 @@ func (c *Cluster) resolveLocal(addr string) (local string) {
 
 func (c *Cluster) startProxy(ctx context.Context) error {
 	own := proxy.DefaultConfig()
-	own.NamesrvAddr, own.BindAddress, own.GrpcServerPort, own.RemotingListenPort = c.NameServer(), loopback, 0, 0
+	own.NamesrvAddr = c.NameServer()
+	own.BindAddress = loopback
+	own.GrpcServerPort = 0
+	own.RemotingListenPort = 0
 	own.ClusterName = cmp.Or(c.cfg.Broker["brokerClusterName"], own.ClusterName)
 	own.TLSMode = cmp.Or(c.cfg.Broker["tls.server.mode"], own.TLSMode)
-	own.UseEndpointPort, own.ResolveLocal = true, c.resolveLocal
-	own.RequestTimeout, own.Hooks = longTimeout*time.Millisecond, c.hooks
+	own.UseEndpointPort = true
+	own.ResolveLocal = c.resolveLocal
+	own.RequestTimeout = longTimeout * time.Millisecond
+	own.Hooks = c.hooks
 	_ = applySettings("Broker", c.cfg.Broker, &own.Access) // the other keys are only for brokers
-	own.MaxRetryDelay, own.MixedAcceptsPriority = c.cfg.MaxDelay, c.cfg.AutoCreate
+	own.MaxRetryDelay = c.cfg.MaxDelay
+	own.MixedAcceptsPriority = c.cfg.AutoCreate
 	if c.cfg.MaxDelay > 0 {
 		own.MinInvisibleTimeForRecv = min(own.MinInvisibleTimeForRecv, c.cfg.MaxDelay.Milliseconds())
 	}
@@ -291,7 +318,8 @@ func (c *Cluster) startProxy(ctx context.Context) error {
 		}
 		if err = p.Start(); err == nil && c.proxy.addr == "" {
 			c.proxy.addr, c.remotingProxy = vnet.Dialable(netip.MustParseAddrPort(p.Addr())).String(), p.RemotingAddr()
-			own.GrpcServerPort, own.RemotingListenPort = p.Port(), cmp.Or(portOf(c.remotingProxy), -1)
+			own.GrpcServerPort = p.Port()
+			own.RemotingListenPort = cmp.Or(portOf(c.remotingProxy), -1)
 		}
 		return p, err
 	}

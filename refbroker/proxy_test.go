@@ -67,7 +67,8 @@ func makeTopic(t *testing.T, broker, kind string) {
 // receiveTwice receives the message of a topic twice, and acknowledges it the second time.
 func receiveTwice(t *testing.T, client v2.MessagingServiceClient, topic string) {
 	t.Helper()
-	where, group := &v2.Resource{Name: topic}, &v2.Resource{Name: "g" + topic}
+	where := &v2.Resource{Name: topic}
+	group := &v2.Resource{Name: "g" + topic}
 	for attempt, postponed := range []time.Duration{time.Second, time.Minute} { // the first time it is delivered again, the second time it is acknowledged before that
 		m := receiveOne(t, client, where, group)
 		if string(m.GetBody()) != topic || m.GetSystemProperties().GetDeliveryAttempt() != int32(attempt)+1 {
@@ -118,8 +119,12 @@ func TestProxyFollowsMaster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, refbroker.Config{Slaves: 1, Controllers: 1})
 	cfg := proxy.DefaultConfig()
-	cfg.NamesrvAddr, cfg.BindAddress, cfg.GrpcServerPort, cfg.RemotingListenPort = c.NameServer(), "127.0.0.1", 0, -1
-	cfg.RouteRefreshSeconds, cfg.RouteExpiredSeconds = 3600, 3600
+	cfg.NamesrvAddr = c.NameServer()
+	cfg.BindAddress = "127.0.0.1"
+	cfg.GrpcServerPort = 0
+	cfg.RemotingListenPort = -1
+	cfg.RouteRefreshSeconds = 3600
+	cfg.RouteExpiredSeconds = 3600
 	p, err := proxy.New(cfg, "", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +151,8 @@ func startPopCluster(t *testing.T, ordered bool) (c *refbroker.Cluster, topic, g
 	t.Helper()
 	c = startCluster(t, refbroker.Config{Proxy: true, Broker: map[string]string{"timerPrecisionMs": "100", "reviveInterval": "100"}})
 	g := protocol.NewSubscriptionGroupConfig("g")
-	g.RetryMaxTimes, g.ConsumeMessageOrderly = 2, ordered
+	g.RetryMaxTimes = 2
+	g.ConsumeMessageOrderly = ordered
 	if err := errors.Join(c.CreateTopic(t.Context(), "NORMAL", 1), c.CreateGroup(t.Context(), g)); err != nil {
 		t.Fatal(err)
 	}
@@ -244,7 +250,8 @@ func TestRejectedFields(t *testing.T) {
 	t.Parallel()
 	c, topic, group := startPopCluster(t, false)
 	client, _ := proxytest.Dial(t, c.Proxy(), "c")
-	ctx, lite := t.Context(), new("l")
+	ctx := t.Context()
+	lite := new("l")
 	want := func(code v2.Code, text string, status *v2.Status, err error) {
 		t.Helper()
 		if err != nil || status.GetCode() != code || !strings.Contains(status.GetMessage(), text) {

@@ -59,7 +59,8 @@ func TestAutoCreateAcceptsEveryType(t *testing.T) {
 func TestAutoCreateLimits(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, refbroker.Config{AutoCreate: true})
-	names, broker := adminAt(t, c.NameServer()), adminAt(t, c.Brokers()[0].Addr)
+	names := adminAt(t, c.NameServer())
+	broker := adminAt(t, c.Brokers()[0].Addr)
 	check := func(topic string, want bool) {
 		t.Helper()
 		_, err := names.Route(t.Context(), topic)

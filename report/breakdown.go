@@ -134,7 +134,9 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 			len(d.Breakdown), len(shown)))
 		for _, h := range pathHalves(l) {
 			t := h.table(l, d.Breakdown)
-			t.Caption, t.Collapsed, t.PageOnly = l.Sprintf("%s: all phases and brokers", h.title), true, true
+			t.Caption = l.Sprintf("%s: all phases and brokers", h.title)
+			t.Collapsed = true
+			t.PageOnly = true
 			s.AddTables(t)
 		}
 	}
@@ -151,14 +153,17 @@ func breakdownChart(l locale.Language, d *results.Diagnosis) *chart.Chart {
 	}
 	joined := 0
 	for _, h := range pathHalves(l) {
-		parts, first := h.distinctParts(rows), len(c.Shades)
+		parts := h.distinctParts(rows)
+		first := len(c.Shades)
 		if len(parts) == 0 {
 			continue
 		}
 		for _, p := range parts {
 			shade := chart.Shade{Label: partLabel(l, p), Opacity: 1}
 			if at := stageIndexes(p); len(at) != 1 || at[0] < 0 {
-				shade.Style, shade.Opacity, shade.Hatched = joined, 0.15, true
+				shade.Style = joined
+				shade.Opacity = 0.15
+				shade.Hatched = true
 				joined++
 			} else {
 				shade.Style = at[0]

@@ -20,13 +20,16 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 		t := doc.Table{Caption: kind.caption, TextColumns: 2, Head: l.Headings("Phase", "Broker", "Done", "Errors", "Done/s", "MB/s")}
 		times := latencyTable(l, rec, l.Sprintf("%s: latency", kind.caption), t.Head[1])
 		single := len(rec.Run.BrokerNames(kind.op)) == 1
-		t.Collapsed, times.Collapsed, times.PageOnly = single, single, single
+		t.Collapsed = single
+		times.Collapsed = single
+		times.PageOnly = single
 		for _, p := range rec.Run.Phases {
 			for _, o := range p.Brokers {
 				if o.Name != kind.op {
 					continue
 				}
-				name, errors := brokerName(l, o.Broker), doc.Count(o.Failures())
+				name := brokerName(l, o.Broker)
+				errors := doc.Count(o.Failures())
 				errors = errors.If(o.Planned != 0) // the broker of a missing message is not known
 				t.AddIf(o.Failures() > 0, phaseName(l, p), name, doc.Count(o.Count+o.OneWay), errors, ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytes(&o))
 				if o.Latency.Count > 0 {

@@ -107,7 +107,8 @@ func (g runReport) charts() []*chart.Chart {
 // newTimeChart returns a chart with the phases, faults and outages. Those of a chart about chart.Receive are the
 // consumers' outages, and those of any other the producers'.
 func (g runReport) newTimeChart(name, title string, about int, series ...chart.Series) *chart.Chart {
-	who, axis := results.Producers, chart.TimeAxis{From: g.From, To: g.End}
+	who := results.Producers
+	axis := chart.TimeAxis{From: g.From, To: g.End}
 	if about == chart.Receive {
 		who = results.Consumers
 	}
@@ -128,7 +129,8 @@ func (g runReport) finish(c *chart.Chart, unit chart.Unit) *chart.Chart {
 		s := &c.Series[i]
 		hidden = slices.Contains(g.hidden, s.Label) || s.Label == "" && hidden
 		if hidden {
-			s.Hidden, s.Points = true, nil
+			s.Hidden = true
+			s.Points = nil
 		}
 	}
 	return c.Fit(g.Lang, unit)
@@ -166,7 +168,8 @@ func (g runReport) latencyChart(name, title string, about int, cols []timeline.L
 		all = append(all, chart.Series{Label: name, Style: chart.StatisticStyle(name), Points: timeline.LatencyCurve(cols, q)})
 	}
 	top := &all[len(all)-1]
-	top.Label, top.Dots = g.Lang.Sprintf("max"), true
+	top.Label = g.Lang.Sprintf("max")
+	top.Dots = true
 	peak := g.describePeak(top.Points)
 	c := g.finish(g.newTimeChart(name, title, about, nonZero(all...)...), g.latencies(math.Inf(1)))
 	if c != nil {
@@ -211,7 +214,8 @@ func (g runReport) rateChart() *chart.Chart {
 }
 
 func (g runReport) throughputChart() *chart.Chart {
-	l, bytes := g.Lang, func(o results.OpPoint) int64 { return o.Bytes }
+	l := g.Lang
+	bytes := func(o results.OpPoint) int64 { return o.Bytes }
 	return g.withConsumerOutages(g.finishRates(g.newTimeChart("throughput", l.Sprintf("Throughput of message bodies"), chart.Send, nonZero(
 		g.opSeries(l.Sprintf("acknowledged"), chart.Send, results.OpSend, bytes),
 		g.opSeries(l.Sprintf("received"), chart.Receive, results.OpReceive, bytes),
@@ -284,7 +288,8 @@ func countValues(all []chart.Series) (n int) {
 }
 
 func (g runReport) nodeCharts() []*chart.Chart {
-	l, nodes := g.Lang, func(c timeline.Column) map[string]results.NodePoint { return c.Nodes }
+	l := g.Lang
+	nodes := func(c timeline.Column) map[string]results.NodePoint { return c.Nodes }
 	cpu := seriesByName(g, nodes, func(_ timeline.Column, n results.NodePoint) float64 { return n.CPU })
 	memory := seriesByName(g, nodes, func(_ timeline.Column, n results.NodePoint) float64 { return float64(n.AnonBytes) })
 	behind := seriesByName(g, func(c timeline.Column) map[string]int64 { return c.Behind },
@@ -306,7 +311,8 @@ func (g runReport) rejectedBands() []chart.Band {
 		for _, k := range c.Rejections {
 			n += k
 		}
-		from, to := c.Time-c.Span/2, c.Time+c.Span/2
+		from := c.Time - c.Span/2
+		to := c.Time + c.Span/2
 		if last := len(out) - 1; n > 0 && last >= 0 && from <= out[last].To+1e-6 {
 			out[last].To = to
 		} else if n > 0 {
@@ -398,7 +404,8 @@ func writeTrends(w *doc.TextWriter, g runReport) {
 		draw(g.Lang.Sprintf("send p99"), percentile(99), locale.Micros)
 		draw(g.Lang.Sprintf("send max"), percentile(100), locale.Micros)
 	}
-	lags, peak := g.lagSeries(), func(s chart.Series) float64 {
+	lags := g.lagSeries()
+	peak := func(s chart.Series) float64 {
 		_, high := chart.Range([]chart.Series{s})
 		return high
 	}

@@ -63,7 +63,8 @@ func Conclusions(rec *results.Record, l locale.Language) (all []Conclusion) {
 	add(faulted && !leads, outageConclusion)
 	add(closedLoop != nil, throughputConclusion)
 	add(backlog != nil && !stopped, backlogConclusion)
-	delayed, immediate := hasSamples(run, results.OpDelivery), hasSamples(run, results.OpReceive)
+	delayed := hasSamples(run, results.OpDelivery)
+	immediate := hasSamples(run, results.OpReceive)
 	add(delayed && !immediate, latenessConclusion)
 	add(closedLoop == nil && !run.Ledger.ConsumesOnly, latencyConclusion)
 	add(delayed && immediate, latenessConclusion)
@@ -135,9 +136,12 @@ func rewindConclusion(l locale.Language, run *results.Run) Conclusion {
 	var count, took int64
 	for _, e := range run.Events {
 		if r := e.Rewind; r != nil {
-			sum.Queues, sum.Exact = sum.Queues+r.Queues, sum.Exact+r.Exact
-			sum.Expected, sum.Replayed = sum.Expected+r.Expected, sum.Replayed+r.Replayed
-			count, took = count+1, max(took, e.TookMillis)
+			sum.Queues = sum.Queues + r.Queues
+			sum.Exact = sum.Exact + r.Exact
+			sum.Expected = sum.Expected + r.Expected
+			sum.Replayed = sum.Replayed + r.Replayed
+			count = count + 1
+			took = max(took, e.TookMillis)
 		}
 	}
 	return Conclusion{Question: QuestionRewind, Value: float64(sum.Exact), Headlines: []Headline{
@@ -154,9 +158,11 @@ func largestBacklog(run *results.Run) (largest *results.Phase, stopped bool) {
 	var sent, received int64 // in the previous phase
 	for i, p := range run.Phases {
 		if c := p.CatchUp; c != nil && 2*c.Backlog >= sent && (largest == nil || c.Backlog > largest.CatchUp.Backlog) {
-			largest, stopped = &run.Phases[i], 10*received < c.Backlog
+			largest = &run.Phases[i]
+			stopped = 10*received < c.Backlog
 		}
-		sent, received = completed(p, results.OpSend), completed(p, results.OpReceive)
+		sent = completed(p, results.OpSend)
+		received = completed(p, results.OpReceive)
 	}
 	return largest, stopped
 }
@@ -190,7 +196,8 @@ func backlogConclusion(l locale.Language, run *results.Run) Conclusion {
 	case next && end.Received >= end.Backlog: // what was left for the next phase was too little to be tracked
 		took.Value = "≈ " + doc.Millis(last.EndMillis-p.StartMillis).Text
 	default:
-		took.Value, took.Bad = "> "+locale.Micros(1000*(last.EndMillis-p.StartMillis)), true
+		took.Value = "> " + locale.Micros(1000*(last.EndMillis-p.StartMillis))
+		took.Bad = true
 	}
 	return Conclusion{Question: QuestionBacklog, Value: c.Rate, Headlines: []Headline{
 		{Label: l.Sprintf("Drain rate"), Value: locale.Rate(c.Rate), Note: l.Sprintf("in %s, new messages included", locale.Clean(p.Name))},

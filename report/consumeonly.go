@@ -36,7 +36,9 @@ func gapsHeadline(l locale.Language, sum *results.Ledger) Headline {
 	h := Headline{Label: l.Sprintf("Gaps"), Value: l.Sprintf("not checked"),
 		Note: l.Sprintf("needs the messages of another rmqbench run, and a group without a filter")}
 	if sum.Gaps != nil {
-		h.Value, h.Bad, h.Note = locale.Count(*sum.Gaps), *sum.Gaps > 0, l.Sprintf("among %s received", locale.Count(sum.Identified))
+		h.Value = locale.Count(*sum.Gaps)
+		h.Bad = *sum.Gaps > 0
+		h.Note = l.Sprintf("among %s received", locale.Count(sum.Identified))
 	}
 	return h
 }

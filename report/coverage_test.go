@@ -45,7 +45,9 @@ func TestUnreachedMessagesAreNotZeroLost(t *testing.T) {
 	t.Parallel()
 	rec := sendOnlyRun()
 	l := &rec.Run.Ledger
-	l.Received, l.Left, l.Unchecked = 350, 10, 0
+	l.Received = 350
+	l.Left = 10
+	l.Unchecked = 0
 	l.Groups = []results.GroupLedger{{Name: "fast", Expected: 180, Received: 180}, {Name: "slow", Expected: 180, Received: 170, Left: 10}}
 	text := Markdown(rec, locale.English)
 	for _, want := range []string{"| Lost | not known |", "| fast | 180 | 180 | 0 |", "| slow | 180 | 170 | not known |"} {

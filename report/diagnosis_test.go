@@ -82,10 +82,12 @@ func TestDiagnosisInFullReports(t *testing.T) {
 	rec := *runs()["healthy"].Open(t, "healthy")
 	rec.Run.Diagnosis = diagnosed(2, 3).Run.Diagnosis
 	const hostile = "\x1b[2J<blink>"
-	d, m := &rec.Run.Diagnosis, i18n.Plain(hostile)
+	d := &rec.Run.Diagnosis
+	m := i18n.Plain(hostile)
 	d.Findings[2] = results.Finding{Where: hostile, Phase: hostile, What: m, Evidence: m, NextStep: m}
 	d.Breakdown = append(d.Breakdown, results.Breakdown{Phase: hostile, Broker: hostile, Receive: []results.LatencyPart{latencyPart(-1, hostile), {}}})
-	page, markdown := pageOf(t, &rec), Markdown(&rec, locale.English)
+	page := pageOf(t, &rec)
+	markdown := Markdown(&rec, locale.English)
 	for _, text := range []string{Text(&rec, tty.Options{Width: 140}), markdown, reporttest.CheckPage(t, "diagnosed", page)} {
 		wantAll(t, text, "broker-1: its disk is slow", "iostat -x", "Admin rights", "Broker queue + Store")
 		if strings.Contains(text, "\x1b") {

@@ -209,16 +209,19 @@ func ledgerLines(rec *results.Record, o tty.Options) []string {
 // SeriesSummary is Summary for the repeated runs of one workload: at least one, of the planned number. Its verdict
 // is that of the worst run, but at best INCOMPLETE if runs are missing. Its conclusion is that of the median run.
 func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ...string) string {
-	l, worst := o.Lang, WorstRun(recs)
+	l := o.Lang
+	worst := WorstRun(recs)
 	lead := Conclusions(worst, l)[0]
 	runs := &doc.Table{TextColumns: 2, Head: append(l.Headings("Run", "Verdict"), lead.Headlines[0].Label, l.Sprintf("Lost"))}
 	var conclusions []Conclusion
 	var reasons []i18n.Message
 	passed := 0
 	for _, rec := range recs {
-		value, all := locale.None, Conclusions(rec, l)
+		value := locale.None
+		all := Conclusions(rec, l)
 		if i := slices.IndexFunc(all, func(a Conclusion) bool { return a.Question == lead.Question }); i >= 0 {
-			value, conclusions = all[i].Headlines[0].Value, append(conclusions, all[i])
+			value = all[i].Headlines[0].Value
+			conclusions = append(conclusions, all[i])
 		}
 		if rec.Run.Result() == results.ResultPass {
 			passed++
@@ -236,7 +239,8 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 		v.Sentence = l.Paragraph(present.SendsOnly(l), v.Sentence)
 	}
 	if len(recs) < planned && results.ResultIncomplete.WorseThan(v.Result) {
-		v.Result, v.Style = results.ResultIncomplete, doc.StatusWarning
+		v.Result = results.ResultIncomplete
+		v.Style = doc.StatusWarning
 	}
 	d := newDigest(&worst.Run, v, o)
 	slices.SortStableFunc(conclusions, func(a, b Conclusion) int { return cmp.Compare(a.Value, b.Value) })

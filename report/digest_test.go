@@ -23,7 +23,8 @@ func sale(phases int) *results.Record {
 		op := results.Operation{Planned: 1000, Count: 1000, Completed: 1000, CompletedBytes: 2e6, Rate: 1000,
 			Latency: results.Latency{Count: 1000, P50: new(int64(500)), P95: new(int64(950)), P99: new(int64(990))}}
 		send, receive := op, op
-		send.Name, receive.Name = results.OpSend, results.OpReceive
+		send.Name = results.OpSend
+		receive.Name = results.OpReceive
 		run.Phases = append(run.Phases, results.Phase{Name: fmt.Sprint("step-", i), StartMillis: 1000 * i, EndMillis: 1000 * (i + 1),
 			Operations: []results.Operation{send, receive}})
 	}
@@ -79,7 +80,8 @@ Report: x
 func crowded(status results.Status, thresholds int, passed func(int) bool) *results.Record {
 	rec := sale(50)
 	run := &rec.Run
-	run.Verdict.Status, run.Workload.Name = status, strings.Repeat("很长的名字", 20)
+	run.Verdict.Status = status
+	run.Workload.Name = strings.Repeat("很长的名字", 20)
 	addThresholds(run, thresholds, passed)
 	run.Phases[47].Operations[0].Errors = map[string]int64{"timeout": 77}
 	for i := range 30 {
@@ -116,7 +118,8 @@ func TestSummaryKeepsFailures(t *testing.T) {
 
 func TestVerdict(t *testing.T) {
 	t.Parallel()
-	lost, slow := results.Threshold{Expression: "lost == 0"}, results.Threshold{Expression: "send.p99 <= 1ms"}
+	lost := results.Threshold{Expression: "lost == 0"}
+	slow := results.Threshold{Expression: "send.p99 <= 1ms"}
 	for _, c := range []struct {
 		status results.Status
 		missed []results.Threshold
@@ -127,7 +130,9 @@ func TestVerdict(t *testing.T) {
 		{results.Incomplete, nil, "INCOMPLETE"}, {results.Incomplete, []results.Threshold{lost}, "FAIL"},
 	} {
 		rec := sale(1)
-		rec.Run.Verdict.Status, rec.Run.Thresholds, rec.Run.Ledger.Lost = c.status, c.missed, 12
+		rec.Run.Verdict.Status = c.status
+		rec.Run.Thresholds = c.missed
+		rec.Run.Ledger.Lost = 12
 		v := VerdictOf(&rec.Run, locale.English)
 		if v.Result != c.want || v.Style == results.Valid || !strings.HasSuffix(v.Sentence, "Violations: lost 12.") {
 			t.Errorf("%s with %v: %+v", c.status, c.missed, v)
@@ -137,7 +142,8 @@ func TestVerdict(t *testing.T) {
 
 // inject gives a run faults, each with the outages that its gaps describe.
 func inject(r *results.Run, faults ...results.Fault) {
-	r.Faults, r.OutageTotals = faults, map[string]results.OutageTotals{results.Producers: {}, results.Consumers: {}}
+	r.Faults = faults
+	r.OutageTotals = map[string]results.OutageTotals{results.Producers: {}, results.Consumers: {}}
 	for i, f := range faults {
 		for clients, gap := range gapOf {
 			r.Outages = append(r.Outages, results.Outage{Clients: clients, Millis: f.Gap[gap], Fault: &i})
@@ -150,9 +156,13 @@ func TestLeadingQuestion(t *testing.T) {
 	restart := kill(300, 400)
 	restart.Action = "restart"
 	backlog := func(r *results.Run, n, received int64) {
-		r.Phases[0].Operations[1].Completed, r.Phases[1].CatchUp = received, &results.CatchUp{Backlog: n, Millis: 2500, Rate: 4000}
+		r.Phases[0].Operations[1].Completed = received
+		r.Phases[1].CatchUp = &results.CatchUp{Backlog: n, Millis: 2500, Rate: 4000}
 	}
-	ordered := func(r *results.Run) { r.Ledger.Groups[0].Unordered, r.Ledger.OutOfOrder = false, 3 }
+	ordered := func(r *results.Run) {
+		r.Ledger.Groups[0].Unordered = false
+		r.Ledger.OutOfOrder = 3
+	}
 	for _, c := range []struct {
 		change func(*results.Run)
 		want   Question
@@ -204,7 +214,8 @@ func TestSeriesSummary(t *testing.T) {
 	var recs []*results.Record
 	for i, p99 := range []int64{3000, 1000, 2000} {
 		rec := sale(1)
-		rec.Dir, rec.Run.Phases[0].Operations[0].Latency.P99 = strconv.Itoa(i+1), &p99
+		rec.Dir = strconv.Itoa(i + 1)
+		rec.Run.Phases[0].Operations[0].Latency.P99 = &p99
 		addThresholds(&rec.Run, 1, func(int) bool { return i != 1 })
 		recs = append(recs, rec)
 	}
@@ -249,7 +260,8 @@ func TestSeriesDoesNotPassWhatOneRunDidNotCheck(t *testing.T) {
 func TestOutageWithoutFault(t *testing.T) {
 	t.Parallel()
 	rec := sale(2)
-	rec.Run.Workload.Drill, rec.Run.OutageTotals = true, map[string]results.OutageTotals{results.Producers: {LimitMillis: 4000}}
+	rec.Run.Workload.Drill = true
+	rec.Run.OutageTotals = map[string]results.OutageTotals{results.Producers: {LimitMillis: 4000}}
 	wantAll(t, Summary(rec, tty.Options{}), "Outage for producers none a stall counts from 4 s", "Outage for consumers not measured no send waits")
 	rec.Run.Workload.Drill = false
 	rec.Run.Outages = []results.Outage{{Clients: results.Producers, Broker: "broker-b", AtMillis: 300, Millis: 5010, ResolutionMillis: 20, Open: true}}
@@ -282,9 +294,11 @@ func TestSummaryExplainsCopiesOfMessages(t *testing.T) {
 	t.Parallel()
 	rec := sale(1)
 	sum := &rec.Run.Ledger
-	sum.Received, sum.Groups = 1200, append(sum.Groups, results.GroupLedger{Expected: 200, Received: 200, Unordered: true})
+	sum.Received = 1200
+	sum.Groups = append(sum.Groups, results.GroupLedger{Expected: 200, Received: 200, Unordered: true})
 	wantAll(t, Summary(rec, tty.Options{Width: 200}), "Deliveries, summed over 2 groups: expected 1,200 · received 1,200")
-	sum.Received, sum.Groups = 3000, []results.GroupLedger{{Expected: 3000, Received: 3000, Unordered: true}}
+	sum.Received = 3000
+	sum.Groups = []results.GroupLedger{{Expected: 3000, Received: 3000, Unordered: true}}
 	wantAll(t, Summary(rec, tty.Options{}), "summed over the group's members: expected 3,000")
 }
 

@@ -40,7 +40,8 @@ func (g runReport) percentileChart() *chart.Chart {
 	c := &chart.Chart{Name: "percentiles", Title: g.withScope(g.Lang.Sprintf("Latency by percentile"))}
 	var most int64
 	for _, d := range g.distributions() {
-		h, failed := g.Totals[d.name], g.FailedSends(d.name)
+		h := g.Totals[d.name]
+		failed := g.FailedSends(d.name)
 		c.Series = append(c.Series, chart.Series{Label: d.label, Style: d.style, Points: timeline.PercentileCurve(h, failed)})
 		most = max(most, h.TotalCount()+failed)
 	}
@@ -51,19 +52,24 @@ func (g runReport) percentileChart() *chart.Chart {
 // histogramChart draws the share of the successful messages in each bin of latency.
 func (g runReport) histogramChart() *chart.Chart {
 	c := &chart.Chart{Name: "histogram", Title: g.withScope(g.Lang.Sprintf("Latency histogram"))}
-	low, high := math.Inf(1), 0.0
+	low := math.Inf(1)
+	high := 0.0
 	for _, d := range g.distributions() {
 		if d.style == chart.Service {
 			continue
 		}
 		total := timeline.NewLatencyColumn(g.Totals[d.name].Export().Counts)
-		tops, bars := chart.Series{Label: d.label, Style: d.style, Dots: true}, chart.Shade{Style: d.style, Opacity: 0.3}
+		tops := chart.Series{Label: d.label, Style: d.style, Dots: true}
+		bars := chart.Shade{Style: d.style, Opacity: 0.3}
 		for bin, n := range total.Bins {
 			if n > 0 {
-				from, to, share := chart.BinEdge(bin), chart.BinEdge(bin+1), float64(n)/float64(total.Count)
+				from := chart.BinEdge(bin)
+				to := chart.BinEdge(bin + 1)
+				share := float64(n) / float64(total.Count)
 				tops.Points = append(tops.Points, plotter.XY{X: math.Sqrt(from * to), Y: share})
 				bars.Boxes = append(bars.Boxes, chart.Box{From: from, To: to, High: share})
-				low, high = min(low, from), max(high, to)
+				low = min(low, from)
+				high = max(high, to)
 			}
 		}
 		c.Series = append(c.Series, tops)

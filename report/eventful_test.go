@@ -110,12 +110,16 @@ func withRejections(r *results.Run) {
 func withMachine(r *results.Run) {
 	r.Calibration = &results.Calibration{Measured: reporttest.Epoch.Add(-time.Hour), LoopbackPerSec: 41_200, LoopbackP50: 48, LoopbackP99: 190, AppendBytesSec: 310e6,
 		SyncP50: 1_150, SyncP99: 4_800, SyncsPerSec: 790, TimerP50: 55, TimerP999: 310, RecordNanos: 118.4, Dir: "/var/tmp/bench", Cores: 2}
-	r.Generator.GCMaxPauseMillis, r.Generator.GCCycles, r.Generator.MachineCPU = 0.31, 27, 0.734
-	r.Generator.StealShare, r.Generator.PeakBytes = 0.0021, 96<<20
+	r.Generator.GCMaxPauseMillis = 0.31
+	r.Generator.GCCycles = 27
+	r.Generator.MachineCPU = 0.734
+	r.Generator.StealShare = 0.0021
+	r.Generator.PeakBytes = 96 << 20
 	for i, host := range []string{"load-0", "load-1", "load-2"} {
 		g := results.GeneratorShare{Index: i, Host: host, ClockOffsetMicros: int64(120*i - 90), ClockUncertaintyMicros: 40}
 		if i < 2 { // the last one has died
-			g.ClockDriftMicros, g.Usage = new(int64(7-12*i)), new(r.Generator)
+			g.ClockDriftMicros = new(int64(7 - 12*i))
+			g.Usage = new(r.Generator)
 		}
 		r.Generators = append(r.Generators, g)
 	}
@@ -123,8 +127,14 @@ func withMachine(r *results.Run) {
 
 func withLedger(r *results.Run) {
 	l := &r.Ledger
-	l.Retried, l.Replayed, l.Redelivered, l.NotReplayed, l.Dead, l.Early = 120, 4_308, 12, 2, 3, 3
-	l.RolledBack, l.UnknownReceived = 55, 4
+	l.Retried = 120
+	l.Replayed = 4_308
+	l.Redelivered = 12
+	l.NotReplayed = 2
+	l.Dead = 3
+	l.Early = 3
+	l.RolledBack = 55
+	l.UnknownReceived = 4
 	l.Groups = []results.GroupLedger{
 		{Name: "orders", Expected: l.Acked, Received: l.Acked, Retried: 120, Redelivered: 12, Dead: 3},
 		{Name: "audit", Expected: l.Acked, Received: l.Acked, Replayed: 4_308, NotReplayed: 2},
@@ -200,7 +210,8 @@ func TestManyEventsStayReadable(t *testing.T) {
 	if n := len(s.Tables[0].Rows); n != maxEvents || !strings.Contains(s.Tables[0].Caption, "of 5,000") {
 		t.Errorf("%d rows: %s", n, s.Tables[0].Caption)
 	}
-	marks, named := (runReport{Timeline: &timeline.Timeline{End: 5000, Record: &results.Record{Run: r}}}).markers(nil), 0
+	marks := (runReport{Timeline: &timeline.Timeline{End: 5000, Record: &results.Record{Run: r}}}).markers(nil)
+	named := 0
 	for _, m := range marks {
 		if m.Label != "" {
 			named++

@@ -156,9 +156,11 @@ func missingTable(l locale.Language, faults []results.Fault) doc.Table {
 			if len(t.Rows) == maxFaultRows {
 				return t
 			}
-			queue, offset := locale.None, doc.NoValue
+			queue := locale.None
+			offset := doc.NoValue
 			if m.Broker != "" {
-				queue, offset = locale.Clean(m.Broker)+"/"+strconv.Itoa(m.Queue), doc.Int(m.Offset)
+				queue = locale.Clean(m.Broker) + "/" + strconv.Itoa(m.Queue)
+				offset = doc.Int(m.Offset)
 			}
 			consumed := l.Sprintf("no")
 			if m.Consumed {
@@ -224,9 +226,11 @@ func addStepBars(c *chart.Chart, l locale.Language, f *results.Fault) {
 	at := end.AfterMicros - f.Gap[results.GapClient]*1000
 	for i, part := range results.GapParts {
 		name := l.Lower(partHeads(l)[i])
-		row, style := l.Sprintf("cluster: %s", name), chart.Cluster
+		row := l.Sprintf("cluster: %s", name)
+		style := chart.Cluster
 		if i >= clusterParts {
-			row, style = l.Sprintf("client: %s", name), chart.Client
+			row = l.Sprintf("client: %s", name)
+			style = chart.Client
 		}
 		if ms := f.Gap[part]; ms > 0 {
 			c.AddBar(row, at, at+ms*1000, style)

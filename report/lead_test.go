@@ -18,7 +18,8 @@ func TestPageLeadsWithItsQuestion(t *testing.T) {
 		for i := range rec.Run.Ledger.Groups {
 			rec.Run.Ledger.Groups[i].Unordered = false
 		}
-		rec.Run.Ledger.NotChecked, rec.Run.Ledger.OutOfOrder = nil, 1
+		rec.Run.Ledger.NotChecked = nil
+		rec.Run.Ledger.OutOfOrder = 1
 		for i := range rec.Points {
 			rec.Points[i].Ledger = map[string]int64{results.KindOutOfOrder: int64(min(1, i/5))}
 		}

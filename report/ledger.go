@@ -243,7 +243,8 @@ func violationTable(l locale.Language, all []results.Violation) doc.Table {
 // firstOfEachKind returns n violations: the first of each kind, then the second of each, and
 // so on, in their original order.
 func firstOfEachKind(all []results.Violation, n int) (out []results.Violation) {
-	seen, ranks := map[string]int{}, make([]int, len(all))
+	seen := map[string]int{}
+	ranks := make([]int, len(all))
 	for i := range all {
 		ranks[i] = seen[all[i].Kind]*len(all) + i
 		seen[all[i].Kind]++

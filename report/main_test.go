@@ -10,7 +10,8 @@ import (
 // runs returns the synthetic runs that every format is tested with.
 func runs() map[string]reporttest.Spec {
 	onePhase := reporttest.Healthy()
-	onePhase.Phases, onePhase.Groups = []reporttest.Phase{{Name: "only", Seconds: 12, From: 150, To: 150}}, nil
+	onePhase.Phases = []reporttest.Phase{{Name: "only", Seconds: 12, From: 150, To: 150}}
+	onePhase.Groups = nil
 	killed := reporttest.Healthy()
 	killed.DieAt = 22
 	silent := reporttest.Healthy()

@@ -61,7 +61,8 @@ func groupTables(l locale.Language, rec *results.Record, op, caption, planned st
 	t := doc.Table{Caption: caption, TextColumns: 2,
 		Head: l.Headings("Phase", "Group", "", "Done", "Errors", "Offered/s", "Done/s", "MB/s")}
 	times := latencyTable(l, rec, l.Sprintf("%s: latency", caption), t.Head[1])
-	t.Head[2], times.Collapsed = planned, true
+	t.Head[2] = planned
+	times.Collapsed = true
 	for _, p := range rec.Run.Phases {
 		for _, o := range groupOperations(p, op) {
 			bad := o.Failures()
@@ -196,7 +197,8 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	intended := latencyTable(l, rec, l.Sprintf("Send latency, from the intended time"))
 	service := latencyTable(l, rec, l.Sprintf("Send service time (from the actual call)"))
 	failed := latencyTable(l, rec, l.Sprintf("Latency of sends with an error"))
-	service.Collapsed, failed.Collapsed = true, true
+	service.Collapsed = true
+	failed.Collapsed = true
 	kind := doc.Table{Caption: l.Sprintf("Errors"), TextColumns: 3, Head: l.Headings("Phase", "Outcome", "Kind", "Count", "Share")}
 	if run.Ledger.RolledBack > 0 { // the ledger counts these apart from the acknowledged ones
 		sent.Head[slices.Index(sent.Head, l.Sprintf("Acked"))] = l.Sprintf("Acked or rolled back")
@@ -286,7 +288,8 @@ func addLatency(l locale.Language, rec *results.Record, t *doc.Table, op string,
 		if explained && of.AmongFailures(name) {
 			cell = doc.Plain(l.Sprintf("n/a"))
 		}
-		row, explained = append(row, cell), explained || of.AmongFailures(name)
+		row = append(row, cell)
+		explained = explained || of.AmongFailures(name)
 	}
 	t.Add(row...)
 }

@@ -120,9 +120,11 @@ func (g runReport) withConsumerOutages(c *chart.Chart) *chart.Chart {
 		whole[i].split = math.NaN() // the strip is too thin for the shares, which the charts of deliveries show
 	}
 	for _, s := range g.outageShades(results.Consumers, whole) {
-		s.Style, s.Opacity = chart.Receive, 0.45
+		s.Style = chart.Receive
+		s.Opacity = 0.45
 		for i := range s.Boxes {
-			s.Boxes[i].Low, s.Boxes[i].High = 0.92*c.Y.Max, c.Y.Max
+			s.Boxes[i].Low = 0.92 * c.Y.Max
+			s.Boxes[i].High = c.Y.Max
 		}
 		c.Shades = append(c.Shades, s)
 	}
@@ -136,13 +138,16 @@ func (g runReport) outageShades(who string, all []outage) (shades []chart.Shade)
 		name = g.Lang.Sprintf("consumer outage")
 	}
 	add := func(label string, style int, part func(outage) (from, to float64)) {
-		s, sum, atLeast := chart.Shade{Style: style, Opacity: 0.28}, 0.0, ""
+		s := chart.Shade{Style: style, Opacity: 0.28}
+		sum := 0.0
+		atLeast := ""
 		if style == chart.Client { // it is hatched too
 			s.Opacity /= 2
 		}
 		for _, o := range all {
 			if from, to := part(o); to > from && to > g.From && from < g.End {
-				s.Boxes, sum = append(s.Boxes, chart.Box{From: from, To: to}), sum+to-from
+				s.Boxes = append(s.Boxes, chart.Box{From: from, To: to})
+				sum = sum + to - from
 				if o.open && to == o.to {
 					atLeast = "≥ "
 				}
@@ -178,7 +183,8 @@ func (g runReport) markers(outages []outage) []chart.Marker {
 	var kinds []string
 	add := func(kind, label string, at float64) {
 		if at >= g.From && at <= g.End {
-			all, kinds = append(all, chart.Marker{Label: label, At: at}), append(kinds, kind)
+			all = append(all, chart.Marker{Label: label, At: at})
+			kinds = append(kinds, kind)
 		}
 	}
 	back := func(node string, at int64) {

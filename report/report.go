@@ -94,7 +94,9 @@ var leads = map[Question]struct {
 }
 
 func newDocument(g runReport) *doc.Document {
-	l, rec, run := g.Lang, g.Record, &g.Run
+	l := g.Lang
+	rec := g.Record
+	run := &g.Run
 	lead := leads[Conclusions(rec, l)[0].Question]
 	reasons := append(run.Verdict.Messages(), run.ExplainNegativeTimes()...)
 	reasons = slices.Insert(reasons, min(1, len(reasons)), run.ExplainSendErrors()...) // the page folds all but the first two
@@ -106,7 +108,10 @@ func newDocument(g runReport) *doc.Document {
 		Footer: l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),
 	}
 	verdict := VerdictOf(run, l)
-	v.Status, v.Mark, v.Verdict, v.Sentence = verdict.Style, verdict.Mark, string(verdict.Result), verdict.Sentence
+	v.Status = verdict.Style
+	v.Mark = verdict.Mark
+	v.Verdict = string(verdict.Result)
+	v.Sentence = verdict.Sentence
 	v.Thresholds, v.Summary, v.Failed = thresholdTable(l, run)
 	if rec.Recovered && v.Thresholds == nil {
 		v.Summary = l.Sprintf("The thresholds were not evaluated: the run did not finish.")

@@ -185,7 +185,8 @@ func peakPhase(run *results.Run, name string, keep func(results.Phase, *results.
 }
 
 func addRateLimits(l locale.Language, t *doc.Table, run *results.Run, p results.Phase, o *results.Operation) {
-	c, where := run.Calibration, locale.Clean(p.Name)
+	c := run.Calibration
+	where := locale.Clean(p.Name)
 	if sends := o.SendRate(); c.LoopbackPerSec > 0 && sends > 0 {
 		t.Add(l.Sprintf("Sends over loopback (this run: %s)", where), doc.Rate(c.LoopbackPerSec), doc.Rate(sends), doc.Percent(sends/c.LoopbackPerSec))
 	}

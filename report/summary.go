@@ -117,7 +117,8 @@ func sendHeadlines(l locale.Language, p results.Phase, o *results.Operation) (la
 	switch {
 	case o.Latency.AmongFailures("p99"):
 		share := float64(o.Latency.Failed) / float64(o.Latency.Failed+o.Latency.Count)
-		latency.Note, latency.Bad = l.Sprintf("busiest phase, %s: %s of the messages had errors", locale.Clean(p.Name), locale.Percent(share)), true
+		latency.Note = l.Sprintf("busiest phase, %s: %s of the messages had errors", locale.Clean(p.Name), locale.Percent(share))
+		latency.Bad = true
 	case o.Latency.P99 == nil:
 		latency.Note = l.Sprintf("busiest phase, %s: %s, p99 needs 100", locale.Clean(p.Name), l.Plural(o.Latency.Count, "sample"))
 	case p.Closed:
@@ -137,7 +138,9 @@ func sendHeadlines(l locale.Language, p results.Phase, o *results.Operation) (la
 }
 
 func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
-	sum, label, unknown := rec.Run.Ledger, l.Sprintf("Messages lost"), l.Sprintf("not known")
+	sum := rec.Run.Ledger
+	label := l.Sprintf("Messages lost")
+	unknown := l.Sprintf("not known")
 	n := doc.Headline{Label: label, Value: locale.Count(sum.Lost), Bad: sum.Lost > 0 || sum.Corrupt > 0}
 	switch {
 	case sum.ConsumesOnly:

@@ -22,7 +22,8 @@ func TestText(t *testing.T) {
 	for name, m := range runs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			rec, file := m.Open(t, name), strings.ReplaceAll(name, " ", "-")
+			rec := m.Open(t, name)
+			file := strings.ReplaceAll(name, " ", "-")
 			text := Text(rec, tty.Options{})
 			reporttest.Golden(t, "run-"+file+".txt", text)
 			reporttest.Golden(t, "run-"+file+".md", Markdown(rec, locale.English))
@@ -74,8 +75,13 @@ func TestTextKeepsTerminalsSafe(t *testing.T) {
 	rec := runs()["one phase"].Open(t, "one phase")
 	const evil = "\x1b]0;owned\a\x1b[2Jx\u202e\r\n"
 	r := &rec.Run
-	r.Workload.Name, r.Profile.Name, r.Driver, r.Phases[0].Name = evil, evil, evil, evil
-	r.Verdict.Reasons, r.Thresholds[0].Expression, r.Nodes[0].Name = []string{evil}, evil, evil
+	r.Workload.Name = evil
+	r.Profile.Name = evil
+	r.Driver = evil
+	r.Phases[0].Name = evil
+	r.Verdict.Reasons = []string{evil}
+	r.Thresholds[0].Expression = evil
+	r.Nodes[0].Name = evil
 	r.Phases[0].Operations[0].Errors = map[string]int64{evil: 1}
 	for form, s := range map[string]string{"text": Text(rec, tty.Options{}), "markdown": Markdown(rec, locale.English)} {
 		if strings.ContainsAny(s, "\x1b\a\r\u202e") {

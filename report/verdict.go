@@ -25,16 +25,19 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 	_, v.Sentence, _ = thresholdTable(l, run)
 	switch v.Result {
 	case results.ResultPass:
-		v.Style, v.Mark = results.Valid, "✓"
+		v.Style = results.Valid
+		v.Mark = "✓"
 		if run.HasConsumers() && run.Coverage("", results.KindLost) != results.Checked {
-			v.Style, v.Mark = doc.StatusWarning, "!"
+			v.Style = doc.StatusWarning
+			v.Mark = "!"
 			v.Sentence = l.Paragraph(v.Sentence, l.Sprintf("It is not known whether messages were lost."))
 		}
 		if run.Verdict.SendsOnly {
 			v.Sentence = l.Paragraph(present.SendsOnly(l), v.Sentence)
 		}
 	case results.ResultFail:
-		v.Style, v.Mark = results.Invalid, "✗"
+		v.Style = results.Invalid
+		v.Mark = "✗"
 	case results.ResultInconclusive:
 		v.Mark = "?"
 	case results.ResultInvalid:
@@ -45,7 +48,8 @@ func VerdictOf(run *results.Run, l locale.Language) Verdict {
 	if found := violationCounts(l, run); len(found) > 0 {
 		v.Sentence = l.Paragraph(v.Sentence, l.Sprintf("Violations: %s.", strings.Join(found, ", ")))
 		if v.Result == results.ResultPass {
-			v.Style, v.Mark = doc.StatusWarning, "!"
+			v.Style = doc.StatusWarning
+			v.Mark = "!"
 		}
 	}
 	return v

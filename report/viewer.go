@@ -54,7 +54,8 @@ func (v *Viewer) View(rec *results.Record, o ViewOptions) View {
 
 func (g runReport) percentileTable() doc.Table {
 	t := latencyTable(g.Lang, g.Record, g.withScope(g.Lang.Sprintf("Latency")), g.Lang.Sprintf("Count"))
-	t.Head[0], t.TextColumns = "", 1
+	t.Head[0] = ""
+	t.TextColumns = 1
 	for _, log := range g.distributions() {
 		of := results.LatencyOfDue(g.Totals[log.name], g.FailedSends(log.name), g.Percentiles...)
 		addLatency(g.Lang, g.Record, &t, log.name, of, log.label, doc.Count(of.Count))

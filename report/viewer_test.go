@@ -40,7 +40,8 @@ func legendOf(c *chart.Chart) (labels []string) {
 func writeLongRun(t testing.TB, seconds, messages, brokers int) (dir string) {
 	t.Helper()
 	const distinct = 7
-	dir, random := t.TempDir(), rand.New(rand.NewPCG(1, 2))
+	dir = t.TempDir()
+	random := rand.New(rand.NewPCG(1, 2))
 	logs := []string{results.LogSend, results.LogSendService, results.LogReceive, results.LogLateness}
 	w, err := results.Create(dir, &results.Run{Started: reporttest.Epoch, Phases: []results.Phase{{Name: "soak"}}})
 	if err != nil {
@@ -61,7 +62,8 @@ func writeLongRun(t testing.TB, seconds, messages, brokers int) (dir string) {
 		p := results.Point{EndMillis: int64(i+1) * 1000, SpanMillis: 1000, Phase: "soak", Ops: map[string]results.OpPoint{"send": op, "receive": op},
 			Lag: map[string]int64{"g": int64(i % 7)}, Nodes: map[string]results.NodePoint{}, Ledger: map[string]int64{"sent": 1, "acked": 1, "received": 1}}
 		for b := range brokers {
-			part, name := op, fmt.Sprint("broker-", b)
+			part := op
+			name := fmt.Sprint("broker-", b)
 			part.Count += random.Int64N(9)
 			if b == brokers-1 {
 				part.Count, part.Errors = op.Count/2, op.Count/2
@@ -131,7 +133,8 @@ func TestViewOfGrowingRun(t *testing.T) {
 
 func TestZoomRecomputesPercentiles(t *testing.T) {
 	t.Parallel()
-	rec, viewer := runs()["stalled"].Open(t, "stalled"), new(Viewer)
+	rec := runs()["stalled"].Open(t, "stalled")
+	viewer := new(Viewer)
 	for _, c := range []struct{ from, to, wantFrom, wantTo float64 }{{2.5, 9.5, 2, 10}, {24, 26, 24, 26}, {24, 28, 24, 28}, {0, 2, 0, 2}} {
 		want := results.NewHistogram()
 		err := rec.Intervals(results.LogReceive, func(i results.Interval) error {
@@ -176,7 +179,8 @@ func TestOutagesAreBands(t *testing.T) {
 		}
 		count := 2
 		if c.Name == "rate" {
-			want, count = strings.TrimSuffix(want, "]")+" {consumer outage 15.2 s [24 39.213]}]", 3
+			want = strings.TrimSuffix(want, "]") + " {consumer outage 15.2 s [24 39.213]}]"
+			count = 3
 		}
 		var got []string
 		for _, s := range c.Shades[len(c.Shades)-count:] {
@@ -191,7 +195,8 @@ func TestOutagesAreBands(t *testing.T) {
 	o := results.Outage{Clients: results.Producers, AtMillis: 2000, Millis: 1000, Open: true}
 	rec.Points[2].Events = []results.LiveEvent{
 		{AtMillis: 2000, Kind: results.LiveFault, Action: "kill", Subject: "broker-0"}, o.BeginEvent()}
-	o.Millis, o.Open = 4500, false
+	o.Millis = 4500
+	o.Open = false
 	rec.Points[6].Events = []results.LiveEvent{o.EndEvent()}
 	for _, want := range []string{"producer outage 4.50 s [{kill broker-0 2} {recovered 6.5}]", "producer outage ≥ 3 s [{kill broker-0 2}]"} {
 		rec.Run.Outages = results.OutagesOf(rec.Points)
@@ -206,7 +211,8 @@ func TestOutagesAreBands(t *testing.T) {
 func TestBrokersAndDistributions(t *testing.T) {
 	t.Parallel()
 	for _, brokers := range []int{1, 50} {
-		v, bad := new(Viewer).View(follow(t, writeLongRun(t, 10, 300, brokers)), ViewOptions{}), fmt.Sprint("broker-", brokers-1)
+		v := new(Viewer).View(follow(t, writeLongRun(t, 10, 300, brokers)), ViewOptions{})
+		bad := fmt.Sprint("broker-", brokers-1)
 		for _, name := range []string{"broker-rate", "broker-errors"} {
 			if labels := legendOf(chartOf(t, v, name)); len(labels) > maxSeries || !slices.Contains(labels, bad) {
 				t.Errorf("%s of %d brokers: %q", name, brokers, labels)
@@ -258,7 +264,8 @@ func BenchmarkOneHour(b *testing.B) {
 		b.Run(fmt.Sprint("brokers=", brokers), func(b *testing.B) {
 			dir := writeLongRun(b, 3600, 20_000, brokers)
 			rec := follow(b, dir)
-			rec.Run.Finished, rec.Run.Verdict.Status = reporttest.Epoch.Add(time.Hour), results.Valid
+			rec.Run.Finished = reporttest.Epoch.Add(time.Hour)
+			rec.Run.Verdict.Status = results.Valid
 			var phases []byte // one line of each log stands for its total
 			for _, log := range []string{results.LogSend, results.LogSendService, results.LogReceive} {
 				text, err := os.ReadFile(filepath.Join(dir, log+".hlog"))
@@ -282,7 +289,8 @@ func BenchmarkOneHour(b *testing.B) {
 			})
 			b.Run("live", func(b *testing.B) {
 				growing, viewer := *rec, new(Viewer)
-				growing.Run.Finished, growing.Points = time.Time{}, rec.Points[:len(rec.Points)-100]
+				growing.Run.Finished = time.Time{}
+				growing.Points = rec.Points[:len(rec.Points)-100]
 				viewer.View(&growing, ViewOptions{})
 				defer reportCPU(b)()
 				for b.Loop() {

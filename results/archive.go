@@ -85,7 +85,8 @@ func archiveFile(t *tar.Writer, from, name string) error {
 			return err
 		}
 		text = secret.ConcealConfig(text)
-		body, size = bytes.NewReader(text), int64(len(text))
+		body = bytes.NewReader(text)
+		size = int64(len(text))
 	}
 	if err := t.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size, Mode: 0o644, ModTime: info.ModTime()}); err != nil {
 		return err

@@ -153,7 +153,8 @@ func TestBadArchives(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			above := t.TempDir()
-			path, into := filepath.Join(above, "a"+ArchiveSuffix), filepath.Join(above, "into")
+			path := filepath.Join(above, "a"+ArchiveSuffix)
+			into := filepath.Join(above, "into")
 			if err := errors.Join(os.WriteFile(path, c.body, 0o600), os.Mkdir(into, 0o755)); err != nil {
 				t.Fatal(err)
 			}
@@ -196,7 +197,8 @@ func FuzzOpenArchive(f *testing.F) {
 			body = compressed(t, body)
 		}
 		above := t.TempDir()
-		file, into := filepath.Join(above, "a"), filepath.Join(above, "into")
+		file := filepath.Join(above, "a")
+		into := filepath.Join(above, "into")
 		if err := errors.Join(os.WriteFile(file, body, 0o600), os.Mkdir(into, 0o755)); err != nil {
 			t.Fatal(err)
 		}

@@ -114,7 +114,8 @@ func TestBaselineKeep(t *testing.T) {
 		}
 		return all
 	}
-	old, now := &Baseline{Metrics: metrics("a", "b")}, &Baseline{Metrics: metrics("b", "c")}
+	old := &Baseline{Metrics: metrics("a", "b")}
+	now := &Baseline{Metrics: metrics("b", "c")}
 	old.Metrics[1].MinEffect = 0.3
 	now.Workload.FilesSHA256 = "new" // of the same text
 	now.InheritFrom(old)

@@ -43,7 +43,8 @@ func (b *balance) checkLedger(l *Ledger) {
 	if n := l.Acked + l.Failed + l.Unknown + l.RolledBack; n != l.Sent {
 		b.report(i18n.Coded("imbalance.sent", "the ledger has %d sent messages, but %d outcomes", l.Sent, n))
 	}
-	sums, totals := map[string]int64{KindLost: l.LostUnsubscribed}, l.counts()
+	sums := map[string]int64{KindLost: l.LostUnsubscribed}
+	totals := l.counts()
 	for _, g := range l.Groups {
 		if in, out := g.Expected+g.Unacknowledged+g.Unretried, g.Received+g.Lost+g.Left+g.Skipped; g.Expected >= 0 && in != out {
 			b.report(i18n.Coded("imbalance.group",
@@ -61,7 +62,8 @@ func (b *balance) checkLedger(l *Ledger) {
 }
 
 func (b *balance) checkPhasesAgainstLedger(r *Run) {
-	received, outcomes := map[string]int64{}, map[string]int64{}
+	received := map[string]int64{}
+	outcomes := map[string]int64{}
 	for _, p := range r.Phases {
 		for _, o := range p.Operations {
 			if o.Name == OpReceive {
@@ -116,7 +118,9 @@ func (b *balance) checkOperation(p *Phase, o *Operation) {
 
 // checkParts checks that the groups, and likewise the brokers, add up to an operation of the whole phase.
 func (b *balance) checkParts(p *Phase, total *Operation) {
-	groups, brokers, want := map[string]int64{}, map[string]int64{}, total.counts()
+	groups := map[string]int64{}
+	brokers := map[string]int64{}
+	want := total.counts()
 	for o := range p.allOperations {
 		if o.Name != total.Name || o == total {
 			continue

@@ -11,7 +11,8 @@ func balancedRun() *Run {
 	receive := Operation{Name: OpReceive, Count: 5, NegativeTime: 1, Latency: Latency{Count: 2}}
 	delivery := Operation{Name: OpDelivery, Count: 2, Latency: Latency{Count: 1}}
 	part := func(o Operation, group, broker string) Operation {
-		o.Group, o.Broker = group, broker
+		o.Group = group
+		o.Broker = broker
 		return o
 	}
 	return &Run{
@@ -29,19 +30,34 @@ func balancedRun() *Run {
 func TestImbalances(t *testing.T) {
 	t.Parallel()
 	for law, damage := range map[string]func(l *Ledger, p *Phase){
-		"":             func(*Ledger, *Phase) {},
-		"sent":         func(l *Ledger, _ *Phase) { l.Sent++ },
-		"group":        func(l *Ledger, _ *Phase) { l.Groups[0].Skipped++ },
-		"ledgerGroups": func(l *Ledger, _ *Phase) { l.Lost, l.Left = 2, 0 },
-		"received":     func(_ *Ledger, p *Phase) { p.Operations[3].Group, p.Operations[4].Group = "h", "h" },
-		"outcomes":     func(l *Ledger, _ *Phase) { l.Failed, l.Unknown = 2, 0 },
-		"planned":      func(_ *Ledger, p *Phase) { p.Operations[0].Planned++ },
-		"histograms":   func(_ *Ledger, p *Phase) { p.Operations[2].Count, p.Operations[4].Count, p.Brokers[2].Count = 3, 3, 3 },
-		"groups":       func(_ *Ledger, p *Phase) { p.Operations[3].Completed++ },
-		"brokers":      func(_ *Ledger, p *Phase) { p.Brokers = p.Brokers[1:] },
+		"":      func(*Ledger, *Phase) {},
+		"sent":  func(l *Ledger, _ *Phase) { l.Sent++ },
+		"group": func(l *Ledger, _ *Phase) { l.Groups[0].Skipped++ },
+		"ledgerGroups": func(l *Ledger, _ *Phase) {
+			l.Lost = 2
+			l.Left = 0
+		},
+		"received": func(_ *Ledger, p *Phase) {
+			p.Operations[3].Group = "h"
+			p.Operations[4].Group = "h"
+		},
+		"outcomes": func(l *Ledger, _ *Phase) {
+			l.Failed = 2
+			l.Unknown = 0
+		},
+		"planned": func(_ *Ledger, p *Phase) { p.Operations[0].Planned++ },
+		"histograms": func(_ *Ledger, p *Phase) {
+			p.Operations[2].Count = 3
+			p.Operations[4].Count = 3
+			p.Brokers[2].Count = 3
+		},
+		"groups":  func(_ *Ledger, p *Phase) { p.Operations[3].Completed++ },
+		"brokers": func(_ *Ledger, p *Phase) { p.Brokers = p.Brokers[1:] },
 	} {
 		for _, usage := range []*Generator{{}, nil} {
-			r, got, want := balancedRun(), "", law
+			r := balancedRun()
+			got := ""
+			want := law
 			r.Generators = []GeneratorShare{{Usage: usage}}
 			damage(&r.Ledger, &r.Phases[0])
 			for _, m := range r.Imbalances() {

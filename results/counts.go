@@ -55,7 +55,8 @@ func (c Counts) Percentiles(qs []float64) (micros []float64, total int64) {
 			q := qs[len(micros)]
 			rank = nearestRank(q, total)
 			if total < MinSamples(q) {
-				micros, rank = append(micros, math.NaN()), 0
+				micros = append(micros, math.NaN())
+				rank = 0
 			} else if seen >= rank {
 				micros = append(micros, float64(value))
 			}

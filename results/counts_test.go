@@ -12,7 +12,8 @@ import (
 // The fast decoder agrees with the library, over the whole range of values.
 func TestDecoderAgreesWithLibrary(t *testing.T) {
 	t.Parallel()
-	random, qs := rand.New(rand.NewPCG(1, 2)), []float64{50, 95, 99, 99.9, 100}
+	random := rand.New(rand.NewPCG(1, 2))
+	qs := []float64{50, 95, 99, 99.9, 100}
 	var d Decoder
 	for _, n := range []int{1, 2, 19, 20, 150, 5000} {
 		h := NewHistogram()

@@ -143,14 +143,16 @@ type mount struct {
 func mountOf(mountinfo []byte, path string) (best mount) {
 	for line := range strings.Lines(string(mountinfo)) {
 		before, after, ok := strings.Cut(line, " - ")
-		f, g := strings.Fields(before), strings.Fields(after)
+		f := strings.Fields(before)
+		g := strings.Fields(after)
 		if !ok || len(f) < 6 || len(g) == 0 {
 			continue
 		}
 		if at := unescape.Replace(f[4]); isWithin(path, at) && len(at) >= len(best.at) {
 			best = mount{at: at, device: f[2], kind: g[0], options: f[5]}
 			if len(g) > 2 {
-				best.source, best.super = g[1], g[2]
+				best.source = g[1]
+				best.super = g[2]
 			}
 		}
 	}
@@ -181,7 +183,8 @@ func diskOf(root fs.FS, on mount) Disk {
 	if _, err := fs.Stat(root, at+"queue"); err != nil {
 		return d
 	}
-	d.Device, d.Model = name, firstLine(root, at+"device/model")
+	d.Device = name
+	d.Model = firstLine(root, at+"device/model")
 	d.Rotational = firstLine(root, at+"queue/rotational") == "1"
 	d.Scheduler = selectedOption(firstLine(root, at+"queue/scheduler"))
 	d.WriteCache = firstLine(root, at+"queue/write_cache")
@@ -222,7 +225,8 @@ func cgroupLimits(root fs.FS) (cpus float64, memory int64) {
 		for at := path.Clean("/" + part[2]); ; at = path.Dir(at) {
 			for _, kind := range strings.Split(part[1], ",") {
 				c, m := cgroupLimitsAt(root, kind, path.Join("sys/fs/cgroup", kind, at))
-				cpus, memory = tighterLimit(cpus, c), tighterLimit(memory, m)
+				cpus = tighterLimit(cpus, c)
+				memory = tighterLimit(memory, m)
 			}
 			if at == "/" {
 				break
@@ -240,7 +244,8 @@ func cgroupLimitsAt(root fs.FS, kind, dir string) (cpus float64, memory int64) {
 		quota, period, _ = strings.Cut(firstLine(root, dir+"/cpu.max"), " ")
 		memory, _ = strconv.ParseInt(firstLine(root, dir+"/memory.max"), 10, 64) // "max": none
 	case "cpu":
-		quota, period = firstLine(root, dir+"/cpu.cfs_quota_us"), firstLine(root, dir+"/cpu.cfs_period_us")
+		quota = firstLine(root, dir+"/cpu.cfs_quota_us")
+		period = firstLine(root, dir+"/cpu.cfs_period_us")
 	case "memory":
 		memory, _ = strconv.ParseInt(firstLine(root, dir+"/memory.limit_in_bytes"), 10, 64)
 	}

@@ -191,7 +191,8 @@ func parseInterval(line string, base float64) (Interval, error) {
 	if err != nil {
 		return i, i18n.Errorf("length of interval: %w", err)
 	}
-	i.Start, i.End = timeFromSeconds(base+start), timeFromSeconds(base+start+length)
+	i.Start = timeFromSeconds(base + start)
+	i.End = timeFromSeconds(base + start + length)
 	i.Offset = i.Start.Sub(timeFromSeconds(base))
 	return i, nil
 }

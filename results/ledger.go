@@ -181,7 +181,8 @@ func (g *GroupLedger) add(o *GroupLedger) {
 // addCountFields adds each int64 field of other to that of sum. It uses reflection, so that a count that is added to one of these
 // types cannot be forgotten, and then be shown as a measured 0.
 func addCountFields[T Ledger | GroupLedger | Operation](sum, other *T) {
-	to, from := reflect.ValueOf(sum).Elem(), reflect.ValueOf(other).Elem()
+	to := reflect.ValueOf(sum).Elem()
+	from := reflect.ValueOf(other).Elem()
 	for i := range to.NumField() {
 		if field := to.Field(i); field.Kind() == reflect.Int64 {
 			field.SetInt(field.Int() + from.Field(i).Int())

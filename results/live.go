@@ -53,12 +53,17 @@ type NodeState struct {
 // LedgerCounts returns the counts of the ledger so far, without the counts that the run does not measure: sent,
 // acked, failed, unknown, received, outstanding (acknowledged and not yet received), and the Anomalies.
 func (s *Snapshot) LedgerCounts() map[string]int64 {
-	l, all := &s.Ledger, s.Anomalies()
+	l := &s.Ledger
+	all := s.Anomalies()
 	if !l.ConsumesOnly {
-		all["sent"], all["acked"], all["failed"], all["unknown"] = l.Sent, l.Acked, l.Failed, l.Unknown
+		all["sent"] = l.Sent
+		all["acked"] = l.Acked
+		all["failed"] = l.Failed
+		all["unknown"] = l.Unknown
 	}
 	if s.HasConsumers() {
-		all["received"], all["outstanding"] = l.Received, l.Lost
+		all["received"] = l.Received
+		all["outstanding"] = l.Lost
 	}
 	return all
 }

@@ -27,7 +27,9 @@ func TestIsRunning(t *testing.T) {
 
 func TestJoinKeepsLiveState(t *testing.T) {
 	t.Parallel()
-	events, nodes, ledger := []LiveEvent{{Kind: LiveFault}, {Kind: LiveUndone}}, []NodeState{{Name: "new"}}, map[string]int64{"sent": 2}
+	events := []LiveEvent{{Kind: LiveFault}, {Kind: LiveUndone}}
+	nodes := []NodeState{{Name: "new"}}
+	ledger := map[string]int64{"sent": 2}
 	p := JoinPoints([]Point{
 		{Events: events[:1], Cluster: []NodeState{{Name: "old"}}, Ledger: map[string]int64{"sent": 1}},
 		{Cluster: nodes}, {Events: events[1:], Ledger: ledger},

@@ -184,7 +184,8 @@ func (r *Run) MissingShare(op, phase, group string) (share float64, ok bool) {
 	for i := range r.Phases {
 		if p := &r.Phases[i]; p.Name == phase || phase == "" && !p.Warmup {
 			m, e := p.Missing(op, group)
-			missing, expected = missing+m, expected+e
+			missing = missing + m
+			expected = expected + e
 		}
 	}
 	return float64(missing) / float64(max(1, expected)), expected > 0
@@ -196,7 +197,8 @@ func (p *Phase) Missing(op, group string) (missing, expected int64) {
 	each := group == "" && slices.ContainsFunc(p.Operations, func(o Operation) bool { return o.Name == op && o.Group != "" })
 	for _, o := range p.Operations {
 		if o.Name == op && o.Planned > 0 && (each && o.Group != "" || !each && o.Group == group) {
-			missing, expected = missing+max(0, o.Planned-o.Count), expected+o.Planned
+			missing = missing + max(0, o.Planned-o.Count)
+			expected = expected + o.Planned
 		}
 	}
 	return missing, expected
@@ -230,7 +232,8 @@ func (r *Record) CPUPerMessage(node string) (micros float64, ok bool) {
 		if last > 0 && p.EndMillis > last { // after a gap in the node's samples, the value covers the whole gap
 			span = max(span, p.EndMillis-last)
 		}
-		seconds, last = seconds+max(0, use.CPU)*float64(span)/1000, p.EndMillis
+		seconds = seconds + max(0, use.CPU)*float64(span)/1000
+		last = p.EndMillis
 	}
 	return seconds * 1e6 / float64(max(1, acked)), seconds > 0 && acked > 0
 }

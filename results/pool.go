@@ -55,9 +55,14 @@ func Pool(recs []*Record) (*Record, error) {
 	first := recs[0].Run
 	out := &Record{Run: first, pooled: Histograms{}}
 	out.Run.ID = fmt.Sprintf("%d runs of %s on %s", len(recs), first.Workload.Name, first.Profile.Name)
-	out.Run.Phases, out.Run.Nodes, out.Run.Faults, out.Run.Thresholds, out.Run.Ledger = nil, nil, nil, nil, Ledger{}
+	out.Run.Phases = nil
+	out.Run.Nodes = nil
+	out.Run.Faults = nil
+	out.Run.Thresholds = nil
+	out.Run.Ledger = Ledger{}
 	out.Run.Replication = nil // percentiles of replication lag cannot be combined
-	out.Run.Outages, out.Run.OutageTotals = nil, map[string]OutageTotals{}
+	out.Run.Outages = nil
+	out.Run.OutageTotals = map[string]OutageTotals{}
 	out.Run.Diagnosis = Diagnosis{} // the first run's diagnosis does not describe the other runs
 	lateness := NewHistogram()
 	for i, r := range recs {

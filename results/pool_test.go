@@ -62,7 +62,8 @@ func TestPool(t *testing.T) {
 		}
 		return r
 	}
-	fast, slow := recorded("1", 9900, 1000), recorded("2", 100, 2_000_000)
+	fast := recorded("1", 9900, 1000)
+	slow := recorded("2", 100, 2_000_000)
 	slow.Run.Finished = t0.Add(time.Hour)
 	all, err := Pool([]*Record{fast, slow})
 	if err != nil {
@@ -85,9 +86,12 @@ func TestPool(t *testing.T) {
 	if n := fast.PhaseSamples()[tag].TotalCount(); n != 9900 {
 		t.Errorf("a run that was pooled has %d samples now", n)
 	}
-	other, flushed := recorded("3", 1, 1), recorded("4", 1, 1)
-	plain, edited := recorded("5", 1, 1), recorded("6", 1, 1)
-	plain.Run.Profile.Settings, edited.Run.Profile.Settings = map[string]string{"flushDiskType": "ASYNC_FLUSH"}, map[string]string{"flushDiskType": "SYNC_FLUSH"}
+	other := recorded("3", 1, 1)
+	flushed := recorded("4", 1, 1)
+	plain := recorded("5", 1, 1)
+	edited := recorded("6", 1, 1)
+	plain.Run.Profile.Settings = map[string]string{"flushDiskType": "ASYNC_FLUSH"}
+	edited.Run.Profile.Settings = map[string]string{"flushDiskType": "SYNC_FLUSH"}
 	other.Run.Workload.SHA256 = "another"
 	flushed.Run.Workload.Set = []string{"broker.flushDiskType=SYNC_FLUSH"}
 	moved := recorded("8", 1, 1)

@@ -138,7 +138,8 @@ func (r *Record) Logs() []string {
 
 // checkLogs adds a problem for each missing log that the summary needs.
 func (r *Record) checkLogs() {
-	have, want := r.Logs(), map[string]bool{}
+	have := r.Logs()
+	want := map[string]bool{}
 	for _, o := range r.Run.Operations {
 		if o.Group == "" && o.Latency.Count > 0 {
 			want[o.Name] = true
@@ -177,7 +178,9 @@ func (r *Record) Histogram(name string, keep func(phase string) bool) *hdrhistog
 // LogPhases if that log has them, and otherwise from Histogram.
 func (r *Record) Samples(log, group string, keep func(phase string) bool) *hdrhistogram.Histogram {
 	var d Decoder
-	sum, tags, written := Counts{}, map[string]bool{}, false
+	sum := Counts{}
+	tags := map[string]bool{}
+	written := false
 	for _, p := range r.Run.Phases {
 		if keep == nil || keep(p.Name) {
 			tags[PhaseTag(log, group, p.Name)] = true
@@ -203,7 +206,8 @@ func (r *Record) Samples(log, group string, keep func(phase string) bool) *hdrhi
 // byPhase returns the sums of a log by phase.
 func (r *Record) byPhase(name string) Histograms {
 	var d Decoder
-	counts, sums := map[string]*Counts{}, Histograms{}
+	counts := map[string]*Counts{}
+	sums := Histograms{}
 	r.AddLogError(name, r.ScanLog(name, &Cursor{}, func(i Interval, encoded []byte) error {
 		phase := r.PhaseOf(i)
 		counts[phase] = cmp.Or(counts[phase], &Counts{})

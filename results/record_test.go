@@ -179,7 +179,9 @@ func TestOpenKeepsWhatTheSummarySays(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	run := fullRun()
-	run.Started, run.Finished, run.Schema = t0, second(3), Schema
+	run.Started = t0
+	run.Finished = second(3)
+	run.Schema = Schema
 	run.Ledger.NotChecked, run.Verdict.Result = run.uncheckedCounts(), run.Result()
 	w, err := Create(dir, run)
 	if err != nil {

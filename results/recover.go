@@ -40,7 +40,8 @@ func (r *Record) setPhases(sums []Phase) {
 		case i < 0:
 			r.Run.Phases = append(r.Run.Phases, p)
 		case len(r.Run.Phases[i].Operations) == 0:
-			p.Warmup, p.Closed = r.Run.Phases[i].Warmup, r.Run.Phases[i].Closed
+			p.Warmup = r.Run.Phases[i].Warmup
+			p.Closed = r.Run.Phases[i].Closed
 			r.Run.Phases[i] = p
 		}
 	}
@@ -135,7 +136,8 @@ func (r *Record) recoverNodes() {
 				continue
 			}
 			n.CPUSeconds += max(0, use.CPU) * float64(p.SpanMillis) / 1000
-			n.RSSBytes, n.AnonBytes = use.RSSBytes, use.AnonBytes
+			n.RSSBytes = use.RSSBytes
+			n.AnonBytes = use.AnonBytes
 			n.PeakAnonBytes = max(n.PeakAnonBytes, use.AnonBytes)
 		}
 	}
@@ -168,7 +170,9 @@ func (f Rejection) Key() string {
 func (r *Run) AddRejection(f Rejection) {
 	if i := slices.IndexFunc(r.Rejections, func(o Rejection) bool { return o.Code == f.Code && o.Kind == f.Kind }); i >= 0 {
 		sum := &r.Rejections[i]
-		sum.Count, sum.First, sum.Last = sum.Count+f.Count, min(sum.First, f.First), max(sum.Last, f.Last)
+		sum.Count = sum.Count + f.Count
+		sum.First = min(sum.First, f.First)
+		sum.Last = max(sum.Last, f.Last)
 	} else if f.Count > 0 {
 		r.Rejections = append(r.Rejections, f)
 	}

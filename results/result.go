@@ -111,11 +111,13 @@ func (r *Run) Violations() []string {
 // ExplainSendErrors returns a sentence with the most frequent reason for which sends failed, and the broker's remark
 // if the broker sent a remark. It returns no sentence if no send failed, or if the reasons were not recorded.
 func (r *Run) ExplainSendErrors() []i18n.Message {
-	counts, total := map[string]int64{}, int64(0)
+	counts := map[string]int64{}
+	total := int64(0)
 	for _, o := range r.Operations {
 		for kind, n := range o.Errors {
 			if o.Name == OpSend && o.Group == "" && kind != unknownErrorKind {
-				counts[kind], total = counts[kind]+n, total+n
+				counts[kind] = counts[kind] + n
+				total = total + n
 			}
 		}
 	}
@@ -123,7 +125,8 @@ func (r *Run) ExplainSendErrors() []i18n.Message {
 		return nil
 	}
 	kind := slices.MaxFunc(sortedKeys(counts), func(a, b string) int { return cmp.Compare(counts[a], counts[b]) })
-	reason, also := i18n.Term(kind), i18n.Message{}
+	reason := i18n.Term(kind)
+	also := i18n.Message{}
 	if i := slices.IndexFunc(r.Rejections, func(f Rejection) bool { return f.Name == kind }); i >= 0 {
 		reason = r.Rejections[i].reason()
 	} else if len(r.Rejections) > 0 { // the few responses that arrive in time often explain the timeouts

@@ -196,7 +196,8 @@ func TestLatencyOfSmallSamples(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		l, got := LatencyOf(h), ""
+		l := LatencyOf(h)
+		got := ""
 		for _, p := range []*int64{l.P50, l.P90, l.P99, l.P999, l.P9999} {
 			if p == nil {
 				got += "-"

@@ -143,9 +143,13 @@ func (t *DeliveryTimes) Add(o DeliveryTimes) {
 	if o.Stored > 0 && (t.Stored == 0 || o.MinUntilStored < t.MinUntilStored) {
 		t.MinUntilStored = o.MinUntilStored
 	}
-	t.Count, t.Latency, t.Processing = t.Count+o.Count, t.Latency+o.Latency, t.Processing+o.Processing
-	t.Fetched, t.Waiting = t.Fetched+o.Fetched, t.Waiting+o.Waiting
-	t.Stored, t.UntilStored = t.Stored+o.Stored, t.UntilStored+o.UntilStored
+	t.Count = t.Count + o.Count
+	t.Latency = t.Latency + o.Latency
+	t.Processing = t.Processing + o.Processing
+	t.Fetched = t.Fetched + o.Fetched
+	t.Waiting = t.Waiting + o.Waiting
+	t.Stored = t.Stored + o.Stored
+	t.UntilStored = t.UntilStored + o.UntilStored
 }
 
 // SendWindow says what limited a producer group with `arrivals: max` in a phase, in one generator.

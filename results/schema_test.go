@@ -86,7 +86,8 @@ func generateSchema(t *testing.T) *jsonschema.Schema {
 		definition.Required = slices.DeleteFunc(definition.Required, func(p string) bool { return slices.Contains(addedLater[name], p) })
 	}
 	addConstraints(s.Definitions)
-	s.ID, s.Title = "urn:rmqbench:run:v2", "A run of rmqbench (run.json)"
+	s.ID = "urn:rmqbench:run:v2"
+	s.Title = "A run of rmqbench (run.json)"
 	s.Description = "What was planned, what was measured and on what, and whether it is valid as a measurement. Latencies are " +
 		"integers in microseconds, times RFC 3339 in UTC. A count is null if it was not checked. Fields may be added within a " +
 		"version; readers ignore those that they do not know."
@@ -105,7 +106,9 @@ func refineFields(definition *jsonschema.Schema, t reflect.Type) {
 			s.Description = strings.ReplaceAll(s.Description, "null", "absent")
 		}
 		if field.Type.Kind() == reflect.Map {
-			s, field.Type, omitted = s.AdditionalProperties, field.Type.Elem(), false
+			s = s.AdditionalProperties
+			field.Type = field.Type.Elem()
+			omitted = false
 		}
 		if slices.Contains(minusOneIntegers, t.Name()+"."+field.Name) {
 			s.Minimum = "-1"

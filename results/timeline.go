@@ -124,7 +124,9 @@ func JoinPoints(part []Point) Point {
 		}
 		sum.Backlog = max(sum.Backlog, p.Backlog)
 		sum.Steal += p.Steal * share
-		sum.Events, sum.Ledger, sum.Errors = append(sum.Events, p.Events...), p.Ledger, p.Errors
+		sum.Events = append(sum.Events, p.Events...)
+		sum.Ledger = p.Ledger
+		sum.Errors = p.Errors
 		if p.Cluster != nil {
 			sum.Cluster = p.Cluster
 		}
@@ -135,7 +137,9 @@ func JoinPoints(part []Point) Point {
 // Add adds the operations of another interval, including the per-broker operations, and its rejections. Lags and
 // lateness become the maximum of both intervals. Percentiles and means are lost.
 func (p *Point) Add(other *Point) {
-	p.Lag, p.Behind, p.LateMicros = MaxByKey(p.Lag, other.Lag), MaxByKey(p.Behind, other.Behind), max(p.LateMicros, other.LateMicros)
+	p.Lag = MaxByKey(p.Lag, other.Lag)
+	p.Behind = MaxByKey(p.Behind, other.Behind)
+	p.LateMicros = max(p.LateMicros, other.LateMicros)
 	for key, n := range other.Rejections {
 		p.Rejections = nonNilMap(p.Rejections)
 		p.Rejections[key] += n
@@ -194,7 +198,9 @@ func (s *Snapshot) HasConsumers() bool {
 func (s *Snapshot) Anomalies() map[string]int64 {
 	all := map[string]int64{}
 	if l := &s.Ledger; s.HasConsumers() {
-		all["duplicated"], all["corrupt"], all["foreign"] = l.Duplicated, l.Corrupt, l.Foreign
+		all["duplicated"] = l.Duplicated
+		all["corrupt"] = l.Corrupt
+		all["foreign"] = l.Foreign
 		all[KindMisrouted] = l.Misrouted
 		if s.Ordered {
 			all["outOfOrder"] = l.OutOfOrder

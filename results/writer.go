@@ -125,7 +125,8 @@ func conflictingFile(dir string) string {
 		return ""
 	}
 	for _, e := range entries {
-		name, ext := e.Name(), filepath.Ext(e.Name())
+		name := e.Name()
+		ext := filepath.Ext(e.Name())
 		if ext == ".svg" || ext == ".hlog" || slices.Contains([]string{TimelineFile, ReportFile, LedgerFile, LogFile}, name) {
 			return name
 		}

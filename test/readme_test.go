@@ -116,7 +116,8 @@ func TestApplicationExamples(t *testing.T) {
 // command is the one that the program names.
 func TestReadmeCommands(t *testing.T) {
 	t.Parallel()
-	readme, ci := readFile(t, "README.md"), strings.TrimSpace(readFile(t, ".ci/run"))
+	readme := readFile(t, "README.md")
+	ci := strings.TrimSpace(readFile(t, ".ci/run"))
 	last := ci[strings.LastIndexByte(ci, '\n')+1:]
 	const tests = "go test ./..."
 	if !strings.Contains(readme, "| pass the tests | `"+tests+"` |") || !strings.HasSuffix(last, tests) {

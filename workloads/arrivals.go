@@ -85,7 +85,8 @@ func (d *decoder) producerNames() []string {
 func (d *decoder) assignToSoleProducer(n *node, path string, a Arrivals) []Arrivals {
 	names := d.producerNames()
 	if len(names) == 1 {
-		a.Producer, d.hasArrivals[names[0]] = names[0], true
+		a.Producer = names[0]
+		d.hasArrivals[names[0]] = true
 		return []Arrivals{a}
 	}
 	if len(names) > 1 {
@@ -206,7 +207,8 @@ func (d *decoder) readPoints(n *node, path string, length time.Duration) []RateP
 	var points []RatePoint
 	for i, item := range n.Items {
 		o := d.object(item, fmt.Sprintf("%s.%d", path, i), i18n.Sprintf("a point"), "point")
-		at, rate := o.required("at", hint), o.required("rate", hint)
+		at := o.required("at", hint)
+		rate := o.required("rate", hint)
 		if at == nil || rate == nil {
 			continue
 		}
@@ -273,7 +275,8 @@ func (a Arrivals) integral(length time.Duration) float64 {
 func (a Arrivals) segments(from, to time.Duration) iter.Seq2[RatePoint, RatePoint] {
 	return func(yield func(start, end RatePoint) bool) {
 		for i := 0; len(a.Rate) > 0 && i <= len(a.Rate); i++ {
-			p, q := a.Rate[max(i-1, 0)], a.Rate[min(i, len(a.Rate)-1)]
+			p := a.Rate[max(i-1, 0)]
+			q := a.Rate[min(i, len(a.Rate)-1)]
 			switch i {
 			case 0:
 				p.At = 0
@@ -311,11 +314,14 @@ func (a Arrivals) Peak() float64 {
 func (d *decoder) readBursts(n *node, path string, length time.Duration) []RatePoint {
 	hint := i18n.Sprintf("for example `bursts: {rate: 100/s, burst: 2000/s, every: 10s, for: 1s}`")
 	o := d.object(n, path, i18n.Plain("`bursts`"), "bursts")
-	burst, every, duration := o.required("burst", hint), o.required("every", hint), o.required("for", hint)
+	burst := o.required("burst", hint)
+	every := o.required("every", hint)
+	duration := o.required("for", hint)
 	if burst == nil || every == nil || duration == nil {
 		return nil
 	}
-	base, high := 0., d.readRate(burst, o.pathTo("burst"), "burst")
+	base := 0.
+	high := d.readRate(burst, o.pathTo("burst"), "burst")
 	if v := o.value("rate"); v != nil {
 		base = d.readRate(v, o.pathTo("rate"), "rate")
 	}
@@ -333,7 +339,8 @@ func (d *decoder) readBursts(n *node, path string, length time.Duration) []RateP
 	}
 	var points []RatePoint
 	for start := time.Duration(0); start < length; start += period {
-		rise, fall := start+period-width, start+period
+		rise := start + period - width
+		fall := start + period
 		points = append(points, RatePoint{start, base}, RatePoint{rise, base}, RatePoint{rise, high}, RatePoint{fall, high})
 	}
 	return points
@@ -367,7 +374,8 @@ func (w wave) integral(t float64) float64 {
 func (d *decoder) readSine(n *node, path string, length time.Duration) []RatePoint {
 	hint := i18n.Sprintf("for example `sine: {low: 100/s, high: 2000/s, day: 60s, peakAt: 20h}`")
 	o := d.object(n, path, i18n.Plain("`sine`"), "sine")
-	low, high := o.required("low", hint), o.required("high", hint)
+	low := o.required("low", hint)
+	high := o.required("high", hint)
 	if low == nil || high == nil || length <= 0 {
 		return nil
 	}

@@ -107,7 +107,8 @@ func (d *decoder) checkGroups(root *node) {
 		}
 	}
 	for _, p := range d.plan.Producers {
-		at, path := spanOf(root, "producers", p.Name), "producers."+p.Name
+		at := spanOf(root, "producers", p.Name)
+		path := "producers." + p.Name
 		replies := func(c Consumer) bool { return c.Topic == p.Topic && c.Reply.Kind != "" }
 		if p.Request && !slices.ContainsFunc(d.plan.Consumers, replies) {
 			d.Report(at, path, i18n.Sprintf("no consumer group replies to the requests of producer group %s", quote(p.Name)),
@@ -235,7 +236,8 @@ func (t Threshold) describeScope() i18n.Message {
 func (d *decoder) checkSamples(t Threshold, c position) {
 	planned, length, known := d.plannedSamples(t)
 	q, _ := results.Percentile(t.Metric)
-	where, required := t.describeScope(), float64(results.MinSamples(q))
+	where := t.describeScope()
+	required := float64(results.MinSamples(q))
 	switch {
 	case !known:
 	case planned < 1:
@@ -267,9 +269,11 @@ func (d *decoder) explainNoSamples(t Threshold) (message, hint i18n.Message) {
 		return i18n.Sprintf("nothing is sent in %s, so %s has no value there", t.describeScope(), quote(t.Metric)),
 			oneOf(d.measuredPhases())
 	}
-	kind, op := i18n.Sprintf("requests"), "reply"
+	kind := i18n.Sprintf("requests")
+	op := "reply"
 	if t.Op == "receive" {
-		kind, op = i18n.Sprintf("delayed messages"), "delivery"
+		kind = i18n.Sprintf("delayed messages")
+		op = "delivery"
 	}
 	return i18n.Sprintf("%s would have no samples: there are only %s, whose latency counts as %s", quote(t.Op+"."+t.Metric), kind,
 		quote(op)), i18n.Sprintf("use %s", quote(op+"."+t.Metric))

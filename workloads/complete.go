@@ -22,7 +22,8 @@ func Completions(workload string, path []string) (keys, values []string) {
 	}
 	forms := alternatives(schemaRoot())
 	for _, key := range path {
-		forms, tree = formsBelow(forms, key), childOf(tree, key)
+		forms = formsBelow(forms, key)
+		tree = childOf(tree, key)
 	}
 	names := tree.Keys()
 	for i := range tree.Items {

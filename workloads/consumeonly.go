@@ -13,7 +13,8 @@ func (p *Plan) ConsumesOnly() bool { return len(p.Producers) == 0 && len(p.Consu
 
 // describesOnlyConsumers reports whether a workload has consumer groups, and no phase that sends.
 func describesOnlyConsumers(root *object) bool {
-	consumers, phases := root.fields["consumers"], root.fields["phases"]
+	consumers := root.fields["consumers"]
+	phases := root.fields["phases"]
 	if consumers == nil || len(consumers.Entries) == 0 || phases == nil || len(phases.Entries) == 0 {
 		return false
 	}

@@ -18,7 +18,8 @@ func (d *decoder) readConsumers(o *object) {
 
 func (d *decoder) readConsumer(name, path string, n *node) Consumer {
 	o := d.object(n, path, i18n.Sprintf("consumer group %s", quote(name)), "consumer")
-	topic, mode := d.readConsumedTopic(o), Push
+	topic := d.readConsumedTopic(o)
+	mode := Push
 	if d.plan.HasPriorities(topic) {
 		mode = Pop
 	}

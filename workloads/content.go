@@ -102,7 +102,8 @@ func (d *decoder) readTemplate(o, f *object, p *Producer) {
 	case "path":
 		_, n = f.text(key)
 		if n != nil {
-			text, p.Content.Path = string(d.readContentFile(f, n)), n.Text
+			text = string(d.readContentFile(f, n))
+			p.Content.Path = n.Text
 		}
 	default:
 		o.reject("content", i18n.Sprintf("`template` needs its text as `template`, or a file as `path`"),

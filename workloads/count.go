@@ -101,7 +101,9 @@ func shortestLength(limit time.Duration, enough func(time.Duration) bool) time.D
 // apportion divides the messages of a phase among its groups in proportion to their rates. A group without a share
 // has no arrivals.
 func (ph *Phase) apportion() {
-	total, sum, given := sumPlanned(ph.Arrivals, ph.Duration), 0., int64(0)
+	total := sumPlanned(ph.Arrivals, ph.Duration)
+	sum := 0.
+	given := int64(0)
 	for i := range ph.Arrivals {
 		a := &ph.Arrivals[i]
 		sum += a.Planned(ph.Duration)

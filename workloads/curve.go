@@ -20,7 +20,8 @@ var curveLevels = []rune(" ▁▂▃▄▅▆▇█")
 // computed from the plan. The rate of a closed loop is not known: it is not drawn, and
 // the last line says so.
 func (p *Plan) Curve(width, height int) i18n.Message {
-	width, height = min(max(width, 20), 500), min(max(height, 2), 100)
+	width = min(max(width, 20), 500)
+	height = min(max(height, 2), 100)
 	mean, high := p.columnRates(width)
 	top := slices.Max(high)
 	gutter := len(formatRate(top))
@@ -29,9 +30,11 @@ func (p *Plan) Curve(width, height int) i18n.Message {
 		label, edge := "", '│'
 		switch {
 		case row == height:
-			label, edge = formatRate(top), '┤'
+			label = formatRate(top)
+			edge = '┤'
 		case row == (height+1)/2 && height > 4:
-			label, edge = formatRate(top*float64(row)/float64(height)), '┤'
+			label = formatRate(top * float64(row) / float64(height))
+			edge = '┤'
 		}
 		line := fmt.Sprintf("%*s %c", gutter, label, edge)
 		for i := range mean {
@@ -68,14 +71,17 @@ func curveCell(mean, high, top float64, row, height int) rune {
 
 // columnRates returns the mean and the highest rate in each of width equal parts of the run.
 func (p *Plan) columnRates(width int) (mean, high []float64) {
-	mean, high = make([]float64, width), make([]float64, width)
+	mean = make([]float64, width)
+	high = make([]float64, width)
 	total := p.Duration()
 	part := func(i int) time.Duration { return time.Duration(float64(total) * float64(i) / float64(width)) }
 	for i := range mean {
-		from, to := part(i), part(i+1)
+		from := part(i)
+		to := part(i + 1)
 		start := time.Duration(0)
 		for _, ph := range p.Phases {
-			lo, hi := max(from-start, 0), min(to-start, ph.KnownDuration())
+			lo := max(from-start, 0)
+			hi := min(to-start, ph.KnownDuration())
 			start += ph.KnownDuration()
 			if lo >= hi {
 				continue
@@ -107,7 +113,8 @@ func (p *Plan) phaseAxis(width int) string {
 	line := []rune(strings.Repeat(" ", width))
 	start := time.Duration(0)
 	for _, ph := range p.Phases {
-		from, to := p.column(start, width), p.column(start+ph.KnownDuration(), width)
+		from := p.column(start, width)
+		to := p.column(start+ph.KnownDuration(), width)
 		start += ph.KnownDuration()
 		if from >= width {
 			break

@@ -97,7 +97,8 @@ func (d *decoder) objectOf(n *node, path string, what i18n.Message, allowed []st
 			key = o.reportUnknownKey(e, n, allowed)
 		}
 		if key != "" && o.fields[key] == nil {
-			o.fields[key], o.keySpans[key] = e.Value, e.At
+			o.fields[key] = e.Value
+			o.keySpans[key] = e.At
 		}
 	}
 	return o

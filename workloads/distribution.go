@@ -128,7 +128,8 @@ func (d *decoder) readDistKind(n *node, path, key string, m measure) string {
 func (d *decoder) readBounds(f *object, m measure, out *Dist, middle string, minimum, maximum float64) {
 	low, high := minimum, maximum
 	if m.name.Text == sizes.name.Text && out.A >= defaultMinSize && out.A <= DefaultMaxMessageSize { // the tails stay ordinary
-		low, high = max(low, defaultMinSize), min(high, DefaultMaxMessageSize)
+		low = max(low, defaultMinSize)
+		high = min(high, DefaultMaxMessageSize)
 	}
 	out.Min = f.quantity("min", m, low, minimum, maximum)
 	out.Max = f.quantity("max", m, high, minimum, maximum)

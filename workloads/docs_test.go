@@ -226,7 +226,8 @@ func (n *schemaNode) keysOrNone() []string {
 
 // bounded adds the bounds of a number.
 func bounded(p *schemaNode, text string) string {
-	low, high := p.at("minimum"), p.at("maximum")
+	low := p.at("minimum")
+	high := p.at("maximum")
 	switch {
 	case low != nil && high != nil:
 		return fmt.Sprintf("%s, %v to %v", text, low.value, high.value)

@@ -272,7 +272,9 @@ func FuzzLoad(f *testing.F) {
 			if err != nil {
 				t.Fatalf("the text that is run does not load: %v\n%s", err, p.Text)
 			}
-			again.Set, again.Notes, again.SearchFrom = p.Set, p.Notes, p.SearchFrom
+			again.Set = p.Set
+			again.Notes = p.Notes
+			again.SearchFrom = p.SearchFrom
 			if diff := cmp.Diff(p, again); diff != "" {
 				t.Fatalf("the text that is run gives another plan:\n%s", diff)
 			}

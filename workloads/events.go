@@ -90,7 +90,8 @@ func (d *decoder) readMembers(n *node, path string) map[string]int {
 		if group == nil {
 			continue
 		}
-		o.fields[e.Key], o.keySpans[e.Key] = e.Value, e.At
+		o.fields[e.Key] = e.Value
+		o.keySpans[e.Key] = e.At
 		if group.Broadcast {
 			o.reject(e.Key, i18n.Sprintf("consumer group %s is broadcast: its members keep their offsets locally, "+
 				"and their number cannot change", quote(e.Key)), i18n.Sprintf("set `members` only in the group itself"))
@@ -158,7 +159,8 @@ func (d *decoder) readRewind(n *node, path string, p *Phase) *Rewind {
 	switch position {
 	case "to":
 		to := o.word("to", "first", choices("rewind", "to")...)
-		r.First, r.Last = to == "first", to == "last"
+		r.First = to == "first"
+		r.Last = to == "last"
 	case "offset":
 		r.Offset = new(int64(o.integer("offset", 0, 0, 1<<53)))
 	case "back":
@@ -188,7 +190,8 @@ func (d *decoder) readStartedPhase(o *object, p *Phase) string {
 func (d *decoder) readPause(n *node, path string) *Pause {
 	hint := i18n.Sprintf("for example `pause: {group: fulfilment, for: 5s}`")
 	o := d.object(n, path, i18n.Plain("`pause`"), "pauseEvent")
-	group, duration := d.readEventGroup(o, hint), o.required("for", hint)
+	group := d.readEventGroup(o, hint)
+	duration := o.required("for", hint)
 	if group == nil || duration == nil {
 		return nil
 	}

@@ -119,7 +119,9 @@ func loaded(t *testing.T, dir, name string, set ...string) *Plan {
 	if err != nil {
 		t.Fatalf("the text of the plan: %v\n%s", err, p.Text)
 	}
-	again.File, again.Set, again.Shadowing = p.File, p.Set, p.Shadowing
+	again.File = p.File
+	again.Set = p.Set
+	again.Shadowing = p.Shadowing
 	if diff := cmp.Diff(p, again); diff != "" {
 		t.Errorf("the text of %s gives another plan:\n%s", name, diff)
 	}

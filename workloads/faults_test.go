@@ -91,7 +91,9 @@ func TestRandomEvents(t *testing.T) {
 	text := func(seed string) string {
 		return "seed: " + seed + "\nconsumers: {c: }\nphases: {rush: {duration: 1000s, arrivals: 5/s, events: [{every: {distribution: exponential, mean: 2s, max: 20s}, pause: {group: c, for: 1s}}]}}\n"
 	}
-	a, again, b := parse(t, text("7")), parse(t, text("7")), parse(t, text("8"))
+	a := parse(t, text("7"))
+	again := parse(t, text("7"))
+	b := parse(t, text("8"))
 	if diff := cmp.Diff(a.Phases[0].Events, again.Phases[0].Events); diff != "" {
 		t.Errorf("the same seed draws other times:\n%s", diff)
 	}

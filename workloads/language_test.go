@@ -94,12 +94,16 @@ func TestAdvancedFeatures(t *testing.T) {
 	}
 	size := Dist{Kind: DistFixed, A: 1024}
 	group := func(p Producer) Producer {
-		p.Count, p.MaxInFlight, p.Timeout, p.Batch = 1, 1024, 3*s, max(p.Batch, 1)
+		p.Count = 1
+		p.MaxInFlight = 1024
+		p.Timeout = 3 * s
+		p.Batch = max(p.Batch, 1)
 		if p.Size.Kind == "" {
 			p.Size = size
 		}
 		if p.Content.Kind == "" {
-			p.Content.Kind, p.Keys.Kind = ContentRandom, KeyNone
+			p.Content.Kind = ContentRandom
+			p.Keys.Kind = KeyNone
 		}
 		return p
 	}
@@ -121,12 +125,15 @@ func TestAdvancedFeatures(t *testing.T) {
 	}
 	none := Dist{Kind: DistFixed}
 	sql := withConsumerDefaults(Consumer{Name: "sql", Members: 1, SQL: "region = 'cn' AND (amount > 100)", FromLast: true, Processing: none, Fail: Fail{.1, -1}}, "orders", 20)
-	sql.PullBatch, sql.MaxReconsume = 8, 3
+	sql.PullBatch = 8
+	sql.MaxReconsume = 3
 	of := func(c Consumer, topic string, mode Mode) Consumer {
 		c = withConsumerDefaults(c, topic, 20)
-		c.Processing, c.Mode = none, mode
+		c.Processing = none
+		c.Mode = mode
 		if c.Slow.Members > 0 {
-			c.Members, c.Processing.A = c.Slow.Members, 1000
+			c.Members = c.Slow.Members
+			c.Processing.A = 1000
 		}
 		if c.Tags == "" {
 			c.Tags = "*"

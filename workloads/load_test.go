@@ -29,7 +29,10 @@ const tiny = "phases:\n  rush: {duration: 5s, arrivals: 500/s}\n"
 
 // withConsumerDefaults fills in the defaults of a consumer group.
 func withConsumerDefaults(c Consumer, topic string, threads int) Consumer {
-	c.Topic, c.Threads, c.Mode, c.MaxReconsume = topic, threads, Push, 16
+	c.Topic = topic
+	c.Threads = threads
+	c.Mode = Push
+	c.MaxReconsume = 16
 	return c
 }
 

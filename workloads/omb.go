@@ -118,14 +118,16 @@ func (t *ombTranslator) at(key string) span {
 
 // put sets a path of the new tree to a value that follows from an OMB key.
 func (t *ombTranslator) put(key, path string, value any) {
-	n, at := t.out, t.at(key)
+	n := t.out
+	at := t.at(key)
 	for part := range strings.SplitSeq(path, ".") {
 		if n.Index(part) < 0 {
 			n.Entries = append(n.Entries, entry{Key: part, At: at, Value: &node{Kind: mapNode, At: at}})
 		}
 		n = n.Get(part)
 	}
-	n.Kind, n.Text = scalarNode, fmt.Sprint(value)
+	n.Kind = scalarNode
+	n.Text = fmt.Sprint(value)
 }
 
 // integer returns the value of a key. Like Jackson, it truncates a fraction.
@@ -146,7 +148,8 @@ func (t *ombTranslator) positive(key string) int64 {
 	message := i18n.Sprintf("this OpenMessaging Benchmark workload has no %s", quote(key))
 	hint := i18n.Sprintf("write it into the file, or add `--set %s=N`", key)
 	if n := t.in.Get(key); n != nil {
-		message, hint = i18n.Sprintf("%s must be at least 1, found %s", quote(key), n.Describe()), i18n.None
+		message = i18n.Sprintf("%s must be at least 1, found %s", quote(key), n.Describe())
+		hint = i18n.None
 		if key == "testDurationMinutes" {
 			hint = i18n.Sprintf("OMB would run without end; for less than a minute, use 1 and `--set scale=0.5`")
 		}
@@ -166,7 +169,9 @@ func exactSize(bytes int64) string {
 // translatePayload chooses the content. OMB's randomized payload is a share of random bytes followed by zeros, and so
 // compresses to that share. Its pool only saves CPU time: here no two bodies are the same.
 func (t *ombTranslator) translatePayload(size int64) {
-	file, ratio, key := t.LenientText(t.in, "payloadFile"), t.LenientNumber(t.in, "randomBytesRatio", 0), "randomBytesRatio"
+	file := t.LenientText(t.in, "payloadFile")
+	ratio := t.LenientNumber(t.in, "randomBytesRatio", 0)
+	key := "randomBytesRatio"
 	switch path, info := t.findPayload(file); {
 	case t.LenientBool(t.in, "useRandomizedPayloads"):
 		if ratio < 0 || ratio > 1 {
@@ -242,7 +247,8 @@ func (t *ombTranslator) translateKeys() {
 // translateSubscriptions adds a consumer group for each subscription, and returns their names.
 func (t *ombTranslator) translateSubscriptions() (groups []string) {
 	const key = "subscriptionsPerTopic"
-	count, members := t.integer(key, 0), t.integer("consumerPerSubscription", 0)
+	count := t.integer(key, 0)
+	members := t.integer("consumerPerSubscription", 0)
 	if count > maxEntries {
 		t.Report(t.at(key), key, i18n.Sprintf("%s must be at most %d", quote(key), maxEntries), i18n.None)
 		return nil
@@ -260,7 +266,8 @@ func (t *ombTranslator) translateSubscriptions() (groups []string) {
 
 // translatePhases follows WorkloadGenerator.run: the warm-up, the backlog if there is one, and the test.
 func (t *ombTranslator) translatePhases(size int64, groups []string) {
-	rate, arrivals := t.integer("producerRate", 0), "max"
+	rate := t.integer("producerRate", 0)
+	arrivals := "max"
 	if rate > 0 && rate < ombMaxRate {
 		arrivals = fmt.Sprintf("%d/s", rate)
 	} else {

@@ -112,7 +112,8 @@ func TestOMBTranslation(t *testing.T) {
 // A payload is found above the workload's directory. The hash does not depend on where both are.
 func TestOMBPayloadFile(t *testing.T) {
 	t.Parallel()
-	body, hashes := strings.Repeat("ab", 100), map[string]bool{}
+	body := strings.Repeat("ab", 100)
+	hashes := map[string]bool{}
 	for range 2 {
 		dir := t.TempDir()
 		writeTestFile(t, filepath.Join(dir, "payload", "own.data"), body)
@@ -187,7 +188,9 @@ phases: {load: {duration: 1s, arrivals: {large: 10/s, own: 10/s, small: 10/s}}}`
 	if err != nil {
 		t.Fatal(err)
 	}
-	large, own, small := p.Producers[0], p.Producers[1], p.Producers[2]
+	large := p.Producers[0]
+	own := p.Producers[1]
+	small := p.Producers[2]
 	if large.MaxInFlight != 77 || large.Compression != Zlib || large.Delay.After.A != 60e6 || small.Compression != "" ||
 		own.MaxInFlight != 5 || own.Compression != "" || own.Delay.enabled() || p.Phases[1].Duration != 90*time.Second {
 		t.Errorf("%+v\n%+v", p.Producers, p.Phases)

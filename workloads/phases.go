@@ -23,7 +23,8 @@ const (
 )
 
 func (d *decoder) readPhases(o *object) {
-	d.hasArrivals, d.phaseAt = map[string]bool{}, map[string]span{}
+	d.hasArrivals = map[string]bool{}
+	d.phaseAt = map[string]span{}
 	if !o.has("phases") {
 		if o.has("extends") {
 			return // the base could not be read, which has been reported
@@ -56,7 +57,8 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 	p.Drain = o.flag("drain", name == DrainName)
 	if p.Warmup && p.Drain {
 		d.Report(o.at, path, i18n.Sprintf("a phase cannot be `warmup` and `drain`"), i18n.Sprintf("leave one out"))
-		p.Warmup, p.Drain = false, false
+		p.Warmup = false
+		p.Drain = false
 		return p
 	}
 	d.scale = d.plan.Scale
@@ -92,7 +94,8 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 func (d *decoder) checkPhaseOrder() {
 	measured := false
 	for i, p := range d.plan.Phases {
-		at, path := d.phaseAt[p.Name], "phases."+p.Name
+		at := d.phaseAt[p.Name]
+		path := "phases." + p.Name
 		if p.Warmup && measured {
 			d.Report(at, path, i18n.Sprintf("warm-up phase %s comes after a measured phase", quote(p.Name)),
 				i18n.Sprintf("move it to the beginning, or write `warmup: false`"))

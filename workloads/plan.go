@@ -51,7 +51,9 @@ type Plan struct {
 // WithoutSecrets returns a shallow copy of the plan for printing.
 func (p *Plan) WithoutSecrets() *Plan {
 	shown := *p
-	shown.Text, shown.Broker, shown.Set = secret.ConcealText(p.Text), secret.ConcealSettings(p.Broker), nil
+	shown.Text = secret.ConcealText(p.Text)
+	shown.Broker = secret.ConcealSettings(p.Broker)
+	shown.Set = nil
 	for _, set := range p.Set {
 		shown.Set = append(shown.Set, secret.ConcealSet(set))
 	}

@@ -12,7 +12,8 @@ const MaxPriority = 9
 
 // readPriority reads `5`, `[0, 7]` or `{0: 90%, 7: 10%}`.
 func (d *decoder) readPriority(o *object) (weights []float64) {
-	n, path := o.value("priority"), o.pathTo("priority")
+	n := o.value("priority")
+	path := o.pathTo("priority")
 	if n == nil {
 		return nil
 	}

@@ -127,7 +127,8 @@ func (d *decoder) checkCompatible(o *object, p *Producer) {
 // applyDefaults gives a group those ProducerDefaults that it can be combined with.
 func (d *decoder) applyDefaults(o *object, p *Producer) {
 	if from := d.defaults.CompressFrom; from > 0 && p.Size.Mean() >= float64(from) && !o.has("compression") && !p.SendsBatches() {
-		p.Compression, p.CompressFrom = Zlib, from
+		p.Compression = Zlib
+		p.CompressFrom = from
 	}
 	if p.SendsBatches() || o.has("delay") || p.Ordered || p.Request || p.Transaction.Enabled() || p.Priority != nil {
 		return
@@ -172,7 +173,8 @@ func (d *decoder) readDelay(o *object) Delay {
 	case "after":
 		out.After = d.readDist(f, "after", times, Dist{Kind: DistFixed, A: minimum}, minimum, maximum)
 	case "at":
-		out.After, out.FromStart = Dist{Kind: DistFixed, A: f.quantity("at", times, minimum, minimum, maximum)}, true
+		out.After = Dist{Kind: DistFixed, A: f.quantity("at", times, minimum, minimum, maximum)}
+		out.FromStart = true
 	default:
 		f.required("after", i18n.Sprintf("for example `delay: 5s`, `delay: {level: 3}` or `delay: {after: 5s, share: 20%%}`"))
 	}
@@ -202,7 +204,9 @@ func (d *decoder) readTransaction(o *object) Transaction {
 		}
 		return Transaction{}
 	}
-	t.Commit, t.Rollback, t.Unknown = t.Commit/sum, t.Rollback/sum, t.Unknown/sum
+	t.Commit = t.Commit / sum
+	t.Rollback = t.Rollback / sum
+	t.Unknown = t.Unknown / sum
 	if t.Unknown > 0 {
 		t.CheckCommit = 1
 	}
@@ -211,7 +215,8 @@ func (d *decoder) readTransaction(o *object) Transaction {
 			i18n.Sprintf("give `unknown` a share, or leave out `check`"))
 	} else if c != nil {
 		g := f.nested("check", "check")
-		commit, rollback := weight(g, "commit"), weight(g, "rollback")
+		commit := weight(g, "commit")
+		rollback := weight(g, "rollback")
 		if commit+rollback > 0 {
 			t.CheckCommit = commit / (commit + rollback)
 		} else if !d.HasErrorIn(g.path) {
@@ -322,7 +327,8 @@ func (d *decoder) readProperties(o *object) []Property {
 	// Each property is read like a key of one object.
 	f := d.newObject(n, o.pathTo("properties"), i18n.Plain("`properties`"))
 	for _, e := range n.Entries {
-		f.fields[e.Key], f.keySpans[e.Key] = e.Value, e.At
+		f.fields[e.Key] = e.Value
+		f.keySpans[e.Key] = e.At
 		if !propertyName.MatchString(e.Key) {
 			d.Report(e.At, f.pathTo(e.Key), i18n.Sprintf("a property cannot be called %s", quote(e.Key)),
 				i18n.Sprintf("use letters, digits and `._-`, a letter first, at most 64"))

@@ -229,7 +229,9 @@ func TestSchemaDefaults(t *testing.T) {
 				t.Errorf("%s of %q: %v", written, name, err)
 				continue
 			}
-			p.Text, p.SHA256, p.SetsQueues = plain.Text, plain.SHA256, plain.SetsQueues
+			p.Text = plain.Text
+			p.SHA256 = plain.SHA256
+			p.SetsQueues = plain.SetsQueues
 			if diff := cmp.Diff(plain, p); diff != "" {
 				t.Errorf("%s of %q is not the default:\n%s", written, name, diff)
 			}

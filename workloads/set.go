@@ -79,7 +79,8 @@ func (s *setter) resolveVariable(root *node) bool {
 	near := nearest(name, names)
 	switch {
 	case slices.Contains(names, name):
-		s.parts, s.implicitParts = []string{"vars", name}, 1
+		s.parts = []string{"vars", name}
+		s.implicitParts = 1
 	case near != "" && nearest(name, keysOf("")) == "":
 		s.d.Report(s.partSpan(0), name, i18n.Sprintf("there is no variable %s", quote(name)), i18n.Sprintf("did you mean `%s`?", near))
 		return false

@@ -132,7 +132,8 @@ func findBase(src *source, name string) (*source, []byte, error) {
 	if src.entry == "" && !slices.Contains(libraryNames(), name) {
 		where, label := name, name
 		if !filepath.IsAbs(name) {
-			where, label = filepath.Join(src.dir, name), filepath.Join(filepath.Dir(src.name), name)
+			where = filepath.Join(src.dir, name)
+			label = filepath.Join(filepath.Dir(src.name), name)
 		}
 		for _, end := range []string{"", ".yaml"} {
 			base := fileSource(label+end, where+end)

@@ -52,7 +52,8 @@ func (p *Plan) Summary() i18n.Message {
 	if slices.ContainsFunc(p.Phases, Phase.hasUnknownCount) {
 		closedLoops = i18n.Sprintf(" and those of the closed loops")
 	}
-	length, top := i18n.Sprintf("%s at most", p.Duration().String()), i18n.Plain(formatRate(peak))
+	length := i18n.Sprintf("%s at most", p.Duration().String())
+	top := i18n.Plain(formatRate(peak))
 	if slices.ContainsFunc(p.Phases, Phase.Unbounded) {
 		length = i18n.Sprintf("for as long as the target takes")
 	}
@@ -197,9 +198,11 @@ func (d Dist) describe(format func(float64) string) i18n.Message {
 	case DistLogNormal:
 		return i18n.Sprintf("log-normal, median %s, sigma %g", format(d.A), d.B)
 	case DistEmpirical:
-		minimum, maximum := math.Inf(1), 0.
+		minimum := math.Inf(1)
+		maximum := 0.
 		for _, v := range d.Values {
-			minimum, maximum = min(minimum, v.Value), max(maximum, v.Value)
+			minimum = min(minimum, v.Value)
+			maximum = max(maximum, v.Value)
 		}
 		return i18n.Sprintf("%s from %s to %s", plural(len(d.Values), "measured value"), format(minimum), format(maximum))
 	}

@@ -80,7 +80,8 @@ func (s *Segment) parsePlaceholder(text string) error {
 		}
 	case s.Field == FieldChoice:
 		r := csv.NewReader(strings.NewReader(arguments))
-		r.Comma, r.TrimLeadingSpace = ' ', true
+		r.Comma = ' '
+		r.TrimLeadingSpace = true
 		var err error
 		if s.Choices, err = r.Read(); err != nil {
 			return i18n.Errorf("%s needs words or quoted texts, as in `{{choice app web \"point of sale\"}}`", quote(text))
@@ -107,7 +108,8 @@ func (s *Segment) parseBounds(bounds []string) bool {
 		v, _ := strconv.ParseFloat(text, 64) // it matches randomBound
 		scaled[i] = math.Round(v * math.Pow10(s.Decimals))
 	}
-	s.Low, s.High = int64(scaled[0]), int64(scaled[1])
+	s.Low = int64(scaled[0])
+	s.High = int64(scaled[1])
 	return -1e15 <= scaled[0] && scaled[0] <= scaled[1] && scaled[1] <= 1e15 // exact in a float64
 }
 

@@ -345,7 +345,8 @@ func (s *subject) split() bool {
 		head, s.t.ServiceTime = strings.CutSuffix(head, ".serviceTime")
 	}
 	head, broker, named := strings.Cut(head, "@")
-	s.t.Metric, s.t.Broker = m[1], broker
+	s.t.Metric = m[1]
+	s.t.Broker = broker
 	var before []string
 	if m[1] != s.text {
 		before = strings.Split(head, ".")
@@ -372,7 +373,8 @@ func (s *subject) split() bool {
 		return s.fail(s.text, i18n.Sprintf("%s has too many parts", quote(s.text)),
 			i18n.Sprintf("a threshold is `phase.group.send.p99`, `phase.send.p99`, `send.p99` or `lost`"))
 	case len(rest) == 2:
-		s.t.Phase, s.t.Group = rest[0], rest[1]
+		s.t.Phase = rest[0]
+		s.t.Group = rest[1]
 	case len(rest) == 1 && (s.inPhaseSection || s.isGroup(rest[0]) && !s.d.isPhase(rest[0])):
 		s.t.Group = rest[0]
 	case len(rest) == 1:
@@ -589,7 +591,8 @@ func (s *subject) checkGroup() bool {
 		return false
 	}
 	if s.isGroup(t.Group) {
-		kind, what := i18n.Sprintf("consumer group"), cmp.Or(t.Op, t.Metric)
+		kind := i18n.Sprintf("consumer group")
+		what := cmp.Or(t.Op, t.Metric)
 		if s.isProducerSide() {
 			kind = i18n.Sprintf("producer group")
 		}

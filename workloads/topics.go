@@ -60,7 +60,8 @@ func (p *Plan) OnBrokers(n int) *Plan {
 	out.Topics = slices.Clone(p.Topics)
 	for i, t := range p.Topics {
 		if t.Divided {
-			out.Topics[i].Queues, out.Topics[i].Divided = max(1, t.Queues/max(1, n)), false
+			out.Topics[i].Queues = max(1, t.Queues/max(1, n))
+			out.Topics[i].Divided = false
 		}
 	}
 	return &out
@@ -91,9 +92,11 @@ func (t Topic) describe() i18n.Message {
 
 func (d *decoder) readTopic(name, path string, n *node) Topic {
 	o := d.object(n, path, i18n.Sprintf("topic %s", quote(name)), "topic")
-	t, queues := Topic{Name: name}, defaultQueues
+	t := Topic{Name: name}
+	queues := defaultQueues
 	if count := o.integer("count", 1, 1, 1e9); count > 1 {
-		t.Count, queues = count, 1
+		t.Count = count
+		queues = 1
 	}
 	t.Queues, t.Divided = o.integer("queues", queues, 1, 1e9), !o.flag("perBroker", true)
 	d.plan.SetsQueues = d.plan.SetsQueues || o.has("queues")
@@ -104,7 +107,8 @@ func (d *decoder) readTopic(name, path string, n *node) Topic {
 func (d *decoder) checkTopicCounts(root *node) {
 	queues := 0
 	for _, t := range d.plan.Topics {
-		at, path := spanOf(root, "topics", t.Name), "topics."+t.Name
+		at := spanOf(root, "topics", t.Name)
+		path := "topics." + t.Name
 		queues += t.TotalQueues()
 		if queues > MaxQueues {
 			lower := i18n.Sprintf("`count` or `queues`")

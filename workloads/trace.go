@@ -74,7 +74,8 @@ func (d *decoder) readTraceSpec(n *node, path string, length time.Duration, a *A
 		d.traces[n] = t
 	}
 	if t.rate == nil {
-		a.Process, a.Times = Trace, t.times
+		a.Process = Trace
+		a.Times = t.times
 		return
 	}
 	a.Recorded = true
@@ -161,7 +162,8 @@ func compileCurve(rows []traceRow, opt traceOptions, rowError func(line int, err
 	}
 	var points []RatePoint
 	for i, row := range rows {
-		end, rate := row.seconds+step, row.value*opt.speed
+		end := row.seconds + step
+		rate := row.value * opt.speed
 		if i+1 < len(rows) {
 			end = rows[i+1].seconds
 		}

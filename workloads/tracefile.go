@@ -156,7 +156,9 @@ func splitColumns(line string, comma rune) (columns []string, err error) {
 	columns = strings.Split(line, string(comma))
 	if strings.Contains(line, `"`) {
 		r := csv.NewReader(strings.NewReader(line))
-		r.Comma, r.LazyQuotes, r.TrimLeadingSpace = comma, true, comma != '\t'
+		r.Comma = comma
+		r.LazyQuotes = true
+		r.TrimLeadingSpace = comma != '\t'
 		if columns, err = r.Read(); err != nil {
 			return nil, i18n.Errorf("it is not valid CSV")
 		}
@@ -214,7 +216,8 @@ func (t *traceReader) addRow(line int, columns []string) (more bool, err error) 
 		return false, err
 	}
 	if t.index < len(t.headings) && !row.perSecond {
-		row.perSecond, row.isCount = rateHeading.MatchString(t.headings[t.index]), strings.EqualFold(t.headings[t.index], "count")
+		row.perSecond = rateHeading.MatchString(t.headings[t.index])
+		row.isCount = strings.EqualFold(t.headings[t.index], "count")
 	}
 	return t.yield(row)
 }

@@ -103,7 +103,9 @@ func (m measure) parse(text string) (float64, *quantityError) {
 		} else {
 			value *= factor
 		}
-		total, rest, seen = total+value, strings.TrimSpace(tail), true
+		total = total + value
+		rest = strings.TrimSpace(tail)
+		seen = true
 	}
 	if math.IsInf(total, 0) || math.IsNaN(total) {
 		return 0, &quantityError{i18n.Sprintf("%s is out of range", quote(text)), i18n.Sprintf("for example %s", m.example)}

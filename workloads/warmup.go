@@ -32,7 +32,9 @@ func (p *Plan) warmUp(length time.Duration) *Plan {
 	for i := range warm.Consumers {
 		c := &warm.Consumers[i]
 		c.Members = max(1, c.Members)
-		c.Pause, c.Slow, c.Churn = Every{}, Slow{}, Every{}
+		c.Pause = Every{}
+		c.Slow = Slow{}
+		c.Churn = Every{}
 	}
 	return &warm
 }

@@ -155,7 +155,9 @@ func listUser(c *invocation) error {
 }
 
 func copyUser(c *invocation) error {
-	from, to, names := c.options["f"], c.options["t"], c.commaList("u")
+	from := c.options["f"]
+	to := c.options["t"]
+	names := c.commaList("u")
 	if !c.has("u") {
 		users, err := c.node(from).Users(c.ctx, &protocol.ListUsersRequestHeader{})
 		if err != nil {
@@ -293,7 +295,9 @@ func listACL(c *invocation) error {
 }
 
 func copyACL(c *invocation) error {
-	from, to, subjects := c.options["f"], c.options["t"], c.commaList("s")
+	from := c.options["f"]
+	to := c.options["t"]
+	subjects := c.commaList("s")
 	if !c.has("s") {
 		lists, err := c.node(from).ACLs(c.ctx, &protocol.ListACLsRequestHeader{})
 		if err != nil {

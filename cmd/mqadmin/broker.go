@@ -74,7 +74,8 @@ var brokerCommands = []command{
 }
 
 func updateBrokerConfig(c *invocation) error {
-	key, value := c.options["k"], c.options["v"]
+	key := c.options["k"]
+	value := c.options["v"]
 	if perm, err := strconv.Atoi(value); key == "brokerPermission" && (err != nil || perm < 0 || perm > 7) {
 		return usagef("brokerPermission is the sum of 4 (read), 2 (write) and 1 (inherit), not %s", value)
 	}
@@ -142,7 +143,8 @@ func getBrokerEpoch(c *invocation) error {
 	return c.repeatAtInterval(func() error {
 		find, name := c.replicas, c.options["c"]
 		if c.has("b") {
-			find, name = c.replicasNamed, c.options["b"]
+			find = c.replicasNamed
+			name = c.options["b"]
 		}
 		all, err := find(name)
 		if err != nil {
@@ -312,7 +314,8 @@ func setReadAhead(c *invocation) error {
 const separatorLine = "======================================\n"
 
 func queryConsumeQueue(c *invocation) error {
-	topic, index := c.options["t"], c.int64("i", 0)
+	topic := c.options["t"]
+	index := c.int64("i", 0)
 	addr, err := c.brokerOf(topic)
 	if err != nil {
 		return err

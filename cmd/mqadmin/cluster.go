@@ -321,7 +321,8 @@ func updateControllerConfig(c *invocation) error {
 }
 
 func electMaster(c *invocation) error {
-	cluster, name := c.options["c"], c.options["bn"]
+	cluster := c.options["c"]
+	name := c.options["bn"]
 	master, body, err := c.leader().ElectMaster(c.ctx, &protocol.ElectMasterRequestHeader{
 		ClusterName: cluster, BrokerName: name, BrokerID: c.int64("b", protocol.AnyBroker), Designate: true,
 		InvokeTime: time.Now().UnixMilli(),

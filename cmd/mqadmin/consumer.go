@@ -111,7 +111,8 @@ func (c *invocation) runningInfo(group, client string, stacks bool) (*protocol.C
 
 // consumerStatus writes the state of each member to a file below the working directory, as Java's tool does.
 func consumerStatus(c *invocation) error {
-	group, stacks := c.options["g"], c.has("s")
+	group := c.options["g"]
+	stacks := c.has("s")
 	if c.has("i") {
 		info, err := c.runningInfo(group, c.options["i"], stacks)
 		return c.confirm(err, "%s", formatRunningInfo(info))

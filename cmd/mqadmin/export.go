@@ -55,7 +55,8 @@ func exportMetadata(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	topics, groups := map[string]protocol.TopicConfig{}, map[string]protocol.SubscriptionGroupConfig{}
+	topics := map[string]protocol.TopicConfig{}
+	groups := map[string]protocol.SubscriptionGroupConfig{}
 	for _, addr := range masters { // queue counts are summed; for other settings the last broker wins
 		moreTopics, err := c.userTopics(addr)
 		if err != nil {
@@ -186,7 +187,8 @@ func exportPopRecord(c *invocation) error {
 }
 
 func (c *invocation) exportPopRecordOf(r replica) (err error) {
-	dry, outcome := c.bool("d", false), ""
+	dry := c.bool("d", false)
+	outcome := ""
 	if !dry {
 		err = c.exec(c.slowNode(r.addr, 30*time.Second), protocol.NewRequest(protocol.CodePopRollback, nil))
 	}
@@ -208,7 +210,9 @@ func exportMetrics(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	report, totalTPS, totalOneDay := map[string]any{}, map[string]float64{}, map[string]int64{}
+	report := map[string]any{}
+	totalTPS := map[string]float64{}
+	totalOneDay := map[string]int64{}
 	for _, r := range all {
 		one, traffic, err := c.brokerMetrics(r.addr)
 		if err != nil {

@@ -78,7 +78,9 @@ func (g options) has(short string) bool {
 // tool, the first of repeated flags counts and stray words are ignored: people write `topicList -c CLUSTER`,
 // although -c takes no value.
 func (f flags) parse(args []string) (options, error) {
-	all, g, last := slices.Concat(f, commonFlags), options{}, ""
+	all := slices.Concat(f, commonFlags)
+	g := options{}
+	last := ""
 	for len(args) > 0 {
 		arg := args[0]
 		args = args[1:]
@@ -139,7 +141,8 @@ func (f flags) match(arg string) (fl flag, value string, hasValue bool, err erro
 			return one, value, hasValue, nil
 		}
 		if strings.HasPrefix(one.long, name) && (long || len(name) > 1) {
-			fl, prefixed = one, append(prefixed, "--"+one.long)
+			fl = one
+			prefixed = append(prefixed, "--"+one.long)
 		}
 	}
 	switch len(prefixed) {
@@ -183,7 +186,8 @@ func (fl *flag) checkValue(value string) (want string, ok bool) {
 
 // checkRequired returns an error if required flags are missing.
 func (f flags) checkRequired(g options) error {
-	choice, chosen := map[flagKind][]string{}, map[flagKind]int{}
+	choice := map[flagKind][]string{}
+	chosen := map[flagKind]int{}
 	for _, fl := range f {
 		if fl.kind&required != 0 && !g.has(fl.short) {
 			return usagef("-%s is missing: %s", fl.short, fl.usage)

@@ -138,7 +138,8 @@ func groupFields(g *protocol.SubscriptionGroupConfig) []groupField {
 }
 
 func formatRetryPolicy(p *protocol.GroupRetryPolicy) string {
-	exponential, customized := "null", "null"
+	exponential := "null"
+	customized := "null"
 	if e := p.ExponentialRetryPolicy; e != nil {
 		exponential = fmt.Sprintf("ExponentialRetryPolicy{initial=%d, max=%d, multiplier=%d}", e.Initial, e.Max, e.Multiplier)
 	}

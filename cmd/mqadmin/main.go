@@ -48,7 +48,8 @@ func usagef(format string, args ...any) error {
 
 // run runs one command and returns the exit code.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	out, stderr := bufio.NewWriter(terminal.NewWriter(stdout)), terminal.NewWriter(stderr)
+	out := bufio.NewWriter(terminal.NewWriter(stdout))
+	stderr = terminal.NewWriter(stderr)
 	err := dispatch(ctx, args, out, stderr)
 	if flushed := out.Flush(); err == nil {
 		err = flushed

@@ -178,7 +178,8 @@ func (c *invocation) queryByKey(s *keyQuery) ([]message, error) {
 	if err != nil {
 		return nil, err
 	}
-	indexTopic, light := s.topic, strings.HasPrefix(s.topic, protocol.PrefixLMQ)
+	indexTopic := s.topic
+	light := strings.HasPrefix(s.topic, protocol.PrefixLMQ)
 	if light {
 		indexTopic = c.routeTopic(s.topic)
 	}
@@ -369,7 +370,8 @@ func consumedState(m *message, tags []string) string {
 // consumeDirectly makes a member of a group consume a message, and prints the result. If the member is not a
 // push consumer, it prints the format otherwise with the client id.
 func (c *invocation) consumeDirectly(m *message, otherwise string) error {
-	group, client := c.options["g"], c.options["d"]
+	group := c.options["g"]
+	client := c.options["d"]
 	info, err := c.runningInfo(group, client, false)
 	if err != nil {
 		return err

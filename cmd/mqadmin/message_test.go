@@ -33,7 +33,8 @@ func TestMessages(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	addr, dir := cluster.Brokers()[0].Addr, t.TempDir()
+	addr := cluster.Brokers()[0].Addr
+	dir := t.TempDir()
 	sent, code := execute(t, "sendMessage -t broker-a -p hello -k key-1 -c red -m true -n "+cluster.NameServer())
 	row := regexp.MustCompile(`^#Broker Name {22}#QID  #Send Result {12}#MsgId\nbroker-a {26}0     SEND_OK {17}([0-9A-F]{32})\n$`).FindStringSubmatch(sent)
 	if row == nil {
@@ -241,7 +242,8 @@ func TestInflate(t *testing.T) {
 		decompressBody(&m)
 		want, flag := c.want, c.kind
 		if want == "" { // stays as it is
-			want, flag = string(c.body), c.kind|protocol.SysFlagCompressed
+			want = string(c.body)
+			flag = c.kind | protocol.SysFlagCompressed
 		}
 		if string(m.Body) != want || m.SysFlag != flag {
 			t.Errorf("%s: got %q with flag %#x", c.name, m.Body, m.SysFlag)

@@ -52,7 +52,10 @@ func resetOffsetByTime(c *invocation) error {
 }
 
 func (c *invocation) resetQueue(at int64) error {
-	group, topic, addr, queue := c.options["g"], c.options["t"], c.options["b"], c.int32("q", 0)
+	group := c.options["g"]
+	topic := c.options["t"]
+	addr := c.options["b"]
+	queue := c.int32("q", 0)
 	c.printf("start reset consumer offset by specified, group[%s], topic[%s], queueId[%s], broker[%s], timestamp(string)[%s], timestamp(long)[%d]\n",
 		group, topic, c.options["q"], addr, c.options["s"], at)
 	offset := c.int64("o", -1)
@@ -113,7 +116,8 @@ func clampOffset(offset int64, err error) (int64, error) { return max(0, offset)
 // resetOffsets resets all queues of a topic. A broker does that itself or delegates to the members. If it
 // delegates and the group is offline, it rejects the request, and mqadmin commits the offsets instead.
 func (c *invocation) resetOffsets(at int64) error {
-	group, topic := c.options["g"], c.options["t"]
+	group := c.options["g"]
+	topic := c.options["t"]
 	addrs, err := c.brokersOfTopic(c.routeTopic(topic))
 	if err != nil {
 		return err
@@ -145,7 +149,8 @@ func (c *invocation) resetOffsets(at int64) error {
 func (c *invocation) resetAt(addr string, at int64) (map[protocol.MessageQueue]int64, error) {
 	node := admin.New(func(ctx context.Context, request *protocol.Command) (*protocol.Command, error) {
 		if c.has("cplus") { // the broker assumes that the members use the language of this request
-			request.Language, request.Version = protocol.LanguageCPP, protocol.Version
+			request.Language = protocol.LanguageCPP
+			request.Version = protocol.Version
 		}
 		return c.invoke(ctx, addr, request, successOnly)
 	})
@@ -157,7 +162,10 @@ func (c *invocation) resetAt(addr string, at int64) (map[protocol.MessageQueue]i
 
 // resetOffline commits the offsets of an offline group, queue by queue.
 func (c *invocation) resetOffline(addrs []string, at int64) error {
-	group, topic, force, last := c.options["g"], c.options["t"], c.bool("f", true), "#rollbackOffset"
+	group := c.options["g"]
+	topic := c.options["t"]
+	force := c.bool("f", true)
+	last := "#rollbackOffset"
 	if c.has("s") {
 		last = "#resetOffset"
 		c.printf("reset consumer offset by specified consumerGroup[%s], topic[%s], force[%t], timestamp(string)[%s], timestamp(long)[%d]\n",
@@ -213,7 +221,9 @@ func (c *invocation) committedOffsetsAt(addr, group, topic string) (map[protocol
 }
 
 func cloneGroupOffset(c *invocation) error {
-	from, to, topic := c.options["s"], c.options["d"], c.options["t"]
+	from := c.options["s"]
+	to := c.options["d"]
+	topic := c.options["t"]
 	addrs, err := c.brokersOfTopic(topic)
 	if err != nil {
 		return err

@@ -17,7 +17,8 @@ const dateTimeMillis = "2006-01-02 15:04:05,000"
 // updateSetting sets the key -k to -v on a node, and reads it back. Nodes report success for unknown keys, and
 // Java's also for values that they cannot parse.
 func (c *invocation) updateSetting(addr string, kind admin.NodeKind) error {
-	key, value := c.options["k"], c.options["v"]
+	key := c.options["k"]
+	value := c.options["v"]
 	if err := c.node(addr).UpdateConfig(c.ctx, kind, key, value); err != nil {
 		return err
 	}

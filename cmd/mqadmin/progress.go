@@ -193,7 +193,8 @@ func (c *invocation) printGroupSummary(group, version string) error {
 	kind, model := "", ""
 	if len(members.ConnectionSet) > 0 {
 		oldest := slices.MinFunc(members.ConnectionSet, func(a, b protocol.Connection) int { return cmp.Compare(a.Version, b.Version) })
-		version, kind = protocol.VersionName(oldest.Version), "PUSH"
+		version = protocol.VersionName(oldest.Version)
+		kind = "PUSH"
 		switch members.ConsumeType {
 		case "CONSUME_ACTIVELY":
 			kind = "PULL"

@@ -67,7 +67,8 @@ func (c *invocation) pull(q queue, group, tags string, offset, limit int64) (*pu
 	all, err := decodeMessages(resp.Body)
 	for i := range all {
 		m := &all[i]
-		m.broker, m.QueueID = q.BrokerName, q.QueueID
+		m.broker = q.BrokerName
+		m.QueueID = q.QueueID
 		m.QueueOffset += head.OffsetDelta
 		m.Properties = protocol.SetProperty(m.Properties, protocol.PropMinOffset, fmt.Sprint(head.MinOffset))
 		m.Properties = protocol.SetProperty(m.Properties, protocol.PropMaxOffset, fmt.Sprint(head.MaxOffset))

@@ -35,7 +35,9 @@ func decodeMessages(body []byte) ([]message, error) {
 			return nil
 		}
 		return protocol.DecodeBatch(m.Body, func(flag int32, body []byte, properties string) error {
-			one.Flag, one.Body, one.Properties = flag, body, properties
+			one.Flag = flag
+			one.Body = body
+			one.Properties = properties
 			all = append(all, one)
 			one.QueueOffset++
 			return nil
@@ -54,7 +56,8 @@ func decompressBody(m *protocol.Message) {
 		return
 	}
 	if body, err := decompress(m.SysFlag&protocol.SysFlagCompressionMask, m.Body); err == nil && len(body) < maxBodySize {
-		m.Body, m.SysFlag = body, m.SysFlag&^protocol.SysFlagCompressed
+		m.Body = body
+		m.SysFlag = m.SysFlag &^ protocol.SysFlagCompressed
 	}
 }
 

@@ -218,8 +218,10 @@ func (c *invocation) histories(topic string) ([]statictopic.History, error) {
 func (c *invocation) addLogical(topic string, offsets map[protocol.MessageQueue]protocol.TopicOffset) error {
 	queues, err := c.histories(topic)
 	for id, h := range queues {
-		first, last := h.At(0), h.At(math.MaxInt64)
-		begin, end := offsets[queueOf(topic, first)], offsets[queueOf(topic, last)]
+		first := h.At(0)
+		last := h.At(math.MaxInt64)
+		begin := offsets[queueOf(topic, first)]
+		end := offsets[queueOf(topic, last)]
 		offsets[logicalQueue(topic, id)] = protocol.TopicOffset{
 			MinOffset: statictopic.Logical(first, begin.MinOffset), MaxOffset: statictopic.Logical(last, end.MaxOffset),
 			LastUpdateTimestamp: end.LastUpdateTimestamp,
@@ -263,7 +265,8 @@ func logicalProgress(topic string, h statictopic.History, offsets map[protocol.M
 	for i := range h {
 		o, has := offsets[queueOf(topic, &h[i])]
 		if has && o.ConsumerOffset >= 0 && h[i].LogicOffset >= 0 {
-			sum.ConsumerOffset, sum.LastTimestamp = statictopic.Logical(&h[i], o.ConsumerOffset), o.LastTimestamp
+			sum.ConsumerOffset = statictopic.Logical(&h[i], o.ConsumerOffset)
+			sum.LastTimestamp = o.LastTimestamp
 			sum.PullOffset = statictopic.Logical(&h[i], o.PullOffset)
 		}
 	}

@@ -85,7 +85,8 @@ func (s *shop) consume(group string, knows int) {
 			}
 			offset = h.Offset
 		}
-		want, got := s.sent[queue][knows:], []string{}
+		want := s.sent[queue][knows:]
+		got := []string{}
 		for deadline := time.Now().Add(time.Minute); len(got) < len(want) && time.Now().Before(deadline); {
 			resp := s.invokeLeader(queue, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
 				ConsumerGroup: group, Topic: "Static", QueueID: queue, QueueOffset: offset, MaxMsgNums: 2,

@@ -79,7 +79,8 @@ func topicRoute(c *invocation) error {
 	c.printf(routeRow, "#ClusterName", "#BrokerName", "#BrokerAddrs", "#ReadQueue", "#WriteQueue", "#Perm")
 	for _, b := range sortedBrokers(route.BrokerDatas) {
 		q := queues[b.BrokerName]
-		reads, writes = reads+q.ReadQueueNums, writes+q.WriteQueueNums
+		reads = reads + q.ReadQueueNums
+		writes = writes + q.WriteQueueNums
 		c.printf(routeRow, b.Cluster, b.BrokerName, formatMap(b.BrokerAddrs), q.ReadQueueNums, q.WriteQueueNums, q.Perm)
 	}
 	c.printf("%s\n", strings.Repeat("-", 158))
@@ -212,7 +213,8 @@ func allocateQueues(c *invocation) error {
 	}
 	shares := map[string][]protocol.MessageQueue{}
 	members := strings.Split(c.options["i"], ",")
-	size, more := len(queues)/len(members), len(queues)%len(members)
+	size := len(queues) / len(members)
+	more := len(queues) % len(members)
 	for i, member := range members {
 		share := size
 		if i < more {
@@ -398,7 +400,8 @@ func updateTopicPerm(c *invocation) error {
 			return nil
 		}
 		t := topicHeader(&old, "")
-		t.Topic, t.Perm = topic, perm
+		t.Topic = topic
+		t.Perm = perm
 		if err := c.node(addr).CreateTopic(c.ctx, t); err != nil {
 			return err
 		}

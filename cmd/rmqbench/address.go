@@ -30,7 +30,8 @@ func hasKey(sets []string, path string) bool {
 // an address but no --profile. NAMESRV_ADDR applies only if neither the flags nor a profile say where the target
 // is. vary holds the values of --vary.
 func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary []string) error {
-	named, located := flags.Changed("profile"), false
+	named := flags.Changed("profile")
+	located := false
 	for _, key := range addressKeys {
 		isSet := hasKey(f.set, key) || hasKey(vary, key)
 		located = located || isSet || flags.Changed(key)
@@ -55,7 +56,8 @@ func (s *state) chooseTarget(flags *pflag.FlagSet, f *runFlags, vary []string) e
 		}
 		s.logf("Using the cluster at %s, from %s. To start a local one instead, use --profile %s.\n",
 			address, envNameServers, profiles.DefaultName)
-		f.set, located = append(f.set, "namesrv="+address), true
+		f.set = append(f.set, "namesrv="+address)
+		located = true
 	}
 	if located && !named {
 		f.profile = profiles.ExternalName

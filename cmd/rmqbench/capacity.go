@@ -171,7 +171,8 @@ func (s *state) capacity(workload string, f *capacityFlags) error {
 
 // dryRunSearch prints what the search would run, and about how long that takes.
 func (s *state) dryRunSearch(search *capacity.Search, config capacity.Config) error {
-	e, limit := search.Estimate(), i18n.Sprintf("any rate")
+	e := search.Estimate()
+	limit := i18n.Sprintf("any rate")
 	if config.MaxRate > 0 {
 		limit = i18n.Sprintf("%s at any moment", locale.Rate(config.MaxRate))
 	}

@@ -41,7 +41,8 @@ phases:
   rush: {duration: 1s, arrivals: {shop: 400/s}}
 `)
 	empty := filepath.Join(dir, "out")
-	other, damaged := t.TempDir(), t.TempDir()
+	other := t.TempDir()
+	damaged := t.TempDir()
 	writeFile(t, other, "precious.txt", "mine")
 	writeFile(t, damaged, results.CapacityFile, `{"schema":"rmqbench.capacity/v2","steps":[`)
 	const struck = "phases.steady.events.0.fault={kill: any master}"
@@ -130,7 +131,8 @@ func undisturbedSearch(t *testing.T, out string, search func()) *results.Capacit
 func TestCapacityDryRun(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	out, sale := filepath.Join(dir, "search"), writeFile(t, dir, "sale.yaml", tinySale)
+	out := filepath.Join(dir, "search")
+	sale := writeFile(t, dir, "sale.yaml", tinySale)
 	for most, begins := range map[string]string{
 		"1k/s":  "begins with rush at 200/s, and may go up to 1,000/s at any moment",
 		"100/s": "begins with rush at 100/s, and may go up to 100/s at any moment",

@@ -86,7 +86,8 @@ func formatIndex(f *ast.FuncType) int {
 
 // scanPackage finds the formats of a package: the arguments of i18n's functions, and of its own wrappers of them.
 func (s *sourceTexts) scanPackage(files []*ast.File) {
-	formatAt, translatable := map[string]int{"Sprintf": 0, "i18n.Errorf": 0, "Printf": 0}, map[string]bool{}
+	formatAt := map[string]int{"Sprintf": 0, "i18n.Errorf": 0, "Printf": 0}
+	translatable := map[string]bool{}
 	for _, file := range files {
 		for n := range ast.Preorder(file) {
 			switch n := n.(type) {
@@ -127,7 +128,8 @@ func (s *sourceTexts) scanCall(call *ast.CallExpr, formatAt map[string]int) {
 	if len(call.Args) == 0 {
 		return
 	}
-	name, place := types.ExprString(call.Fun), s.set.Position(call.Pos()).String()
+	name := types.ExprString(call.Fun)
+	place := s.set.Position(call.Pos()).String()
 	last, isLiteral := stringLiteral(call.Args[len(call.Args)-1])
 	method := name[strings.LastIndexByte(name, '.')+1:]
 	i, ok := formatAt[name]

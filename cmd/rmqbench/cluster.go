@@ -98,7 +98,9 @@ func (s *state) printCluster(status *daemon.Status, asJSON bool) error {
 	var w i18n.Builder
 	w.Printf("NODE\tKIND\tROLE\tPID\tADDRESS\tEPOCH\tLAG\n")
 	for _, n := range status.Nodes {
-		pid, epoch, lag := "-", "-", "-"
+		pid := "-"
+		epoch := "-"
+		lag := "-"
 		if n.PID > 0 {
 			pid = fmt.Sprint(n.PID)
 		}

@@ -31,7 +31,9 @@ const (
 // gets a signal. It returns when the cluster is up.
 func serveCluster(t *testing.T, dir string) (signals chan<- os.Signal, ended <-chan int) {
 	t.Helper()
-	events, over, code := make(chan os.Signal, 1), make(chan struct{}), make(chan int, 1)
+	events := make(chan os.Signal, 1)
+	over := make(chan struct{})
+	code := make(chan int, 1)
 	output := &lines{seen: make(chan string, 1000)}
 	s := &state{
 		args:   []string{"cluster", "up", "go-single", "--foreground", "--dir", dir},
@@ -240,7 +242,8 @@ func TestFaultExamples(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, found := t.TempDir(), 0
+	dir := t.TempDir()
+	found := 0
 	for line := range strings.Lines(newClusterFault(nil, nil).Example + "\n" + string(page)) {
 		line, _, _ = strings.Cut(line, "#")
 		typed, isFault := strings.CutPrefix(strings.TrimSpace(line), "rmqbench cluster fault ")

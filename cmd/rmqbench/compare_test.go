@@ -89,7 +89,8 @@ func TestCompareSeries(t *testing.T) {
 // Archives in one directory form a series, like the directories of runs.
 func TestSeriesOfArchives(t *testing.T) {
 	t.Parallel()
-	runs, kept := writeTwoSeries(t, func(_ string, _ int, r *results.Run) { r.Profile.Name = "ours" }), t.TempDir()
+	runs := writeTwoSeries(t, func(_ string, _ int, r *results.Run) { r.Profile.Name = "ours" })
+	kept := t.TempDir()
 	for series, day := range map[string]string{"go-single-wire": "monday", "java-single-wire": "tuesday"} {
 		if err := os.Mkdir(filepath.Join(kept, day), 0o755); err != nil {
 			t.Fatal(err)
@@ -121,7 +122,8 @@ func TestSeriesOfArchives(t *testing.T) {
 // Links to runs count as runs, unless they are beside real ones.
 func TestLinksToRuns(t *testing.T) {
 	t.Parallel()
-	series, links := filepath.Join(writeTwoSeries(t, nil), "go-single-wire"), t.TempDir()
+	series := filepath.Join(writeTwoSeries(t, nil), "go-single-wire")
+	links := t.TempDir()
 	for dir, want := range map[string]int{links: 1, series: 5} {
 		if err := os.Symlink(filepath.Join(series, "5"), filepath.Join(dir, "latest")); err != nil {
 			t.Fatal(err)

@@ -14,7 +14,8 @@ import (
 
 // completeSet completes one part of the path of --set at a time, and then its value.
 func completeSet(cmd *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	workload, profile := cmp.Or(cmp.Or(args...), quickWorkload), cmp.Or(args...)
+	workload := cmp.Or(cmp.Or(args...), quickWorkload)
+	profile := cmp.Or(args...)
 	if flag := cmd.Flag("profile"); flag != nil { // otherwise the argument is a profile
 		profile, _, _ = strings.Cut(flag.Value.String(), ",")
 	} else {
@@ -25,7 +26,8 @@ func completeSet(cmd *cobra.Command, args []string, toComplete string) ([]cobra.
 	}
 	all := profiles.SetCompletions(cmp.Or(profile, profiles.DefaultName))
 	path, _, hasValue := strings.Cut(toComplete, "=")
-	parent, directive := path[:strings.LastIndex(path, ".")+1], cobra.ShellCompDirectiveNoSpace
+	parent := path[:strings.LastIndex(path, ".")+1]
+	directive := cobra.ShellCompDirectiveNoSpace
 	if hasValue {
 		parent, directive = path+"=", 0
 	}

@@ -23,11 +23,15 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 	t.Parallel()
 	const hostile = "x\x1b]0;title\a\x1b[8m\u009b2J\r\u202ey"
 	root := writeTwoSeries(t, func(_ string, _ int, r *results.Run) {
-		r.Workload.Name, r.Driver, r.Phases[0].Name = hostile, hostile, hostile
+		r.Workload.Name = hostile
+		r.Driver = hostile
+		r.Phases[0].Name = hostile
 		r.Thresholds = []results.Threshold{{Expression: hostile, Actual: hostile}}
 	})
-	series, dir := filepath.Join(root, "go-single-wire"), t.TempDir()
-	run, workload := filepath.Join(series, "1"), filepath.Join(dir, "w.yaml")
+	series := filepath.Join(root, "go-single-wire")
+	dir := t.TempDir()
+	run := filepath.Join(series, "1")
+	workload := filepath.Join(dir, "w.yaml")
 	if err := os.WriteFile(workload, []byte("phases: 1 # "+hostile+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}

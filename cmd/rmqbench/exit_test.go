@@ -66,7 +66,8 @@ func TestCommandsFollowTheWorstRun(t *testing.T) {
 
 	for i, a := range runsByVerdict {
 		for j, b := range runsByVerdict {
-			worst, spared := runsByVerdict[max(i, j)], runsByVerdict[0]
+			worst := runsByVerdict[max(i, j)]
+			spared := runsByVerdict[0]
 			for _, kind := range []int{min(i, j), max(i, j)} {
 				if code := runsByVerdict[kind].code; code != exitInvalid && code != exitFailed {
 					spared = runsByVerdict[kind]

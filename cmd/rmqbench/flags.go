@@ -37,7 +37,8 @@ func (f *commaFlag) Set(more string) error {
 	if f.given {
 		more = *f.list + "," + more
 	}
-	*f.list, f.given = more, true
+	*f.list = more
+	f.given = true
 	return nil
 }
 

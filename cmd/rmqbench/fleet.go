@@ -53,7 +53,9 @@ func (f *fleetFlags) distributed() bool {
 
 // configure checks the flags, and makes the jobs that are prepared with o use the generators. It starts nothing.
 func (f *fleetFlags) configure(o *runner.Options) error {
-	o.AllowPodFaults, o.KubeContext, o.KubeNamespace = f.allowPodFaults, f.kubernetes.Context, f.kubernetes.Namespace
+	o.AllowPodFaults = f.allowPodFaults
+	o.KubeContext = f.kubernetes.Context
+	o.KubeNamespace = f.kubernetes.Namespace
 	switch {
 	case !f.distributed():
 	case f.generators < 1 || f.generators > runner.MaxGenerators:

@@ -131,7 +131,8 @@ func (s *state) gate(args []string, f *gateFlags) error {
 func (s *state) printGate(g *gate.Gate, f *gateFlags) error {
 	text := g.Markdown()
 	if f.markdown != toStdout {
-		text, s.summary = "", g.Text(s.summaryScreen())
+		text = ""
+		s.summary = g.Text(s.summaryScreen())
 	}
 	if f.github || s.getenv("GITHUB_ACTIONS") == "true" {
 		text += "\n" + g.Annotations()

@@ -19,7 +19,8 @@ func TestGate(t *testing.T) {
 	root := writeTwoSeries(t, func(target string, run int, r *results.Run) { // the second target is slower, and the same otherwise
 		r.Profile.Name = "go-single"
 	})
-	before, slower := filepath.Join(root, "go-single-wire"), filepath.Join(root, "java-single-wire")
+	before := filepath.Join(root, "go-single-wire")
+	slower := filepath.Join(root, "java-single-wire")
 	dir := t.TempDir()
 	file := func(name, body string) string {
 		path := filepath.Join(dir, name)
@@ -47,7 +48,9 @@ func TestGate(t *testing.T) {
 		t.Fatal(err)
 	}
 	file("damaged/run.json", string(kept[:30]))
-	page, junit, markdown := filepath.Join(dir, "gate.html"), filepath.Join(dir, "gate.xml"), filepath.Join(dir, "gate.md")
+	page := filepath.Join(dir, "gate.html")
+	junit := filepath.Join(dir, "gate.xml")
+	markdown := filepath.Join(dir, "gate.md")
 	for _, tt := range []struct {
 		args           []string
 		code           int

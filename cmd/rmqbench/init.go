@@ -15,7 +15,8 @@ import (
 )
 
 func newInit(s *state) *cobra.Command {
-	f, d := &runFlags{}, &deriveFlags{}
+	f := &runFlags{}
+	d := &deriveFlags{}
 	cmd := &cobra.Command{
 		Use:   "init {NAME | --from-topic TOPIC} [FILE]",
 		Short: "Write a built-in workload, or one like a topic's traffic, to a file",

@@ -86,7 +86,8 @@ func (t *interleavedSeries) dryRun() error {
 	repeat := t.flags.repeat
 	for i, j := range t.jobs {
 		length := j.Plan.Duration()
-		longest, total = max(longest, length), total+time.Duration(repeat)*(length+j.Overhead())
+		longest = max(longest, length)
+		total = total + time.Duration(repeat)*(length+j.Overhead())
 		variant := describeTarget(j)
 		if sets := runner.RedactSets(j.Options.Set); len(sets) > 0 {
 			variant = i18n.Sprintf("%s, with %s", variant, strings.Join(sets, " "))
@@ -221,7 +222,8 @@ func (t *interleavedSeries) noiseNotes(round runner.Round) (notes []i18n.Message
 // compareRound compares the runs up to a round and rewrites the page. After the last round it prints
 // the comparison; before that, a summary goes to standard error.
 func (t *interleavedSeries) compareRound(round runner.Round, complete bool) error {
-	opt, last := t.opt, complete && round.Index+1 == t.flags.repeat
+	opt := t.opt
+	last := complete && round.Index+1 == t.flags.repeat
 	_, superseded := runner.Find(t.out)
 	opt.Dir, opt.Notes = t.out, append(supersededNotes(superseded), t.noiseNotes(round)...)
 	opt.MetricFallback = last // finished runs deserve a page even without the chosen metric

@@ -51,7 +51,9 @@ func (f *fleetFlags) checkKubernetes() error {
 // newDeployment returns the pods for the jobs that have been prepared.
 func (s *state) newDeployment(f *fleetFlags) *kubernetes.Deployment {
 	o := f.kubernetes
-	o.Generators, o.Secrets, o.Note = f.generators, f.remote.Secrets(), s.note
+	o.Generators = f.generators
+	o.Secrets = f.remote.Secrets()
+	o.Note = s.note
 	return kubernetes.New(o)
 }
 

@@ -76,7 +76,8 @@ func translateHelp(cmd *cobra.Command, translate func(string) string) {
 	for i := range paragraphs {
 		paragraphs[i] = translate(paragraphs[i])
 	}
-	cmd.Short, cmd.Long = translate(cmd.Short), strings.Join(paragraphs, "\n\n")
+	cmd.Short = translate(cmd.Short)
+	cmd.Long = strings.Join(paragraphs, "\n\n")
 	cmd.Example = exampleComment.ReplaceAllStringFunc(cmd.Example, translate)
 	cmd.InitDefaultHelpFlag()
 	cmd.Flag("help").Usage = "show this help"

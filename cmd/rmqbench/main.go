@@ -96,8 +96,10 @@ const maxDisplayUpdates = 1000
 
 // main runs the command line and returns the exit code.
 func (s *state) main(ctx context.Context) int {
-	s.stdout, s.stderr = terminal.NewWriter(s.stdout), terminal.NewWriter(s.stderr)
-	s.stop, s.runs = s.newInterrupts(ctx), new(runner.History)
+	s.stdout = terminal.NewWriter(s.stdout)
+	s.stderr = terminal.NewWriter(s.stderr)
+	s.stop = s.newInterrupts(ctx)
+	s.runs = new(runner.History)
 	defer s.stop.release()
 	s.display = spool.New(maxDisplayUpdates)
 	defer s.display.Flush()
@@ -174,7 +176,8 @@ func (s *state) sprintf(format string, args ...any) string {
 
 // logf writes to standard error. It does not wait for the write, and ignores errors.
 func (s *state) logf(format string, args ...any) {
-	stderr, text := s.stderr, s.sprintf(format, args...)
+	stderr := s.stderr
+	text := s.sprintf(format, args...)
 	s.display.Offer(
 		func() { _, _ = io.WriteString(stderr, text) },
 		func(n int) { _, _ = io.WriteString(stderr, s.sprintf("%s\n", spool.DescribeSkipped(n))) })

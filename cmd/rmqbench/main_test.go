@@ -234,7 +234,9 @@ func TestCleanupBeforeExit(t *testing.T) {
 	t.Parallel()
 	for _, third := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			signals, exited, undone := make(chan os.Signal, 2), make(chan int, 1), make(chan struct{})
+			signals := make(chan os.Signal, 2)
+			exited := make(chan int, 1)
+			undone := make(chan struct{})
 			s := &state{
 				stderr:  io.Discard,
 				signals: func() (<-chan os.Signal, func()) { return signals, func() {} },

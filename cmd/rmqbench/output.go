@@ -164,7 +164,8 @@ func newArchiveDir(file string) (string, error) {
 		return "", i18n.Errorf("creating a directory to unpack %s: %w; set TMPDIR to a writable one", file, err)
 	}
 	lock, err := dirlock.Claim(dir)
-	tempFiles.dirs, tempFiles.locks = append(tempFiles.dirs, dir), append(tempFiles.locks, lock)
+	tempFiles.dirs = append(tempFiles.dirs, dir)
+	tempFiles.locks = append(tempFiles.locks, lock)
 	if err != nil {
 		return "", err
 	}
@@ -181,7 +182,8 @@ func createTemp(path string) (*os.File, error) {
 	if err != nil {
 		return nil, &fs.PathError{Op: "create", Path: path, Err: errors.Unwrap(err)}
 	}
-	tempFiles.dirs, tempFiles.locks = append(tempFiles.dirs, f.Name()), append(tempFiles.locks, f)
+	tempFiles.dirs = append(tempFiles.dirs, f.Name())
+	tempFiles.locks = append(tempFiles.locks, f)
 	return f, nil
 }
 
@@ -207,5 +209,6 @@ func removeTempLocked() {
 		_ = os.RemoveAll(dir) // the process is exiting
 		_ = tempFiles.locks[i].Close()
 	}
-	tempFiles.dirs, tempFiles.locks = nil, nil
+	tempFiles.dirs = nil
+	tempFiles.locks = nil
 }

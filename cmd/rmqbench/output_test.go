@@ -21,7 +21,9 @@ import (
 func TestPipesAndLinksAreNotReplaced(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	pipe, page, link := filepath.Join(dir, "pipe"), filepath.Join(dir, "page.md"), filepath.Join(dir, "link.md")
+	pipe := filepath.Join(dir, "pipe")
+	page := filepath.Join(dir, "page.md")
+	link := filepath.Join(dir, "link.md")
 	if err := errors.Join(syscall.Mkfifo(pipe, 0o600), os.WriteFile(page, nil, 0o600), os.Symlink(page, link)); err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,8 @@ import (
 func TestPprof(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	workload, out := filepath.Join(dir, "kill.yaml"), filepath.Join(dir, "run")
+	workload := filepath.Join(dir, "kill.yaml")
+	out := filepath.Join(dir, "run")
 	const text = "topics: {orders: {queues: 1}}\nproducers: {shop: {}}\n" +
 		"phases: {load: {duration: 3s, arrivals: 50/s, events: [{at: 1s, fault: {kill: broker-a, for: 100ms}}]}}"
 	if err := os.WriteFile(workload, []byte(text), 0o644); err != nil {

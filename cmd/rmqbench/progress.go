@@ -115,9 +115,12 @@ func (p *runPrinter) newView(title string) *liveView {
 		opt.Mode = live.Quiet
 	case p.brief:
 	case f.json:
-		opt.Mode, w = live.JSON, s.stdout
+		opt.Mode = live.JSON
+		w = s.stdout
 	case isTerminal:
-		opt.Mode, opt.Color, w = live.Terminal, screen.Color, s.stdout
+		opt.Mode = live.Terminal
+		opt.Color = screen.Color
+		w = s.stdout
 		opt.ControlTag = screen.ControlTag
 		opt.Width = func() int { return s.screen().Width } // the window may be resized
 	}

@@ -36,7 +36,8 @@ limits: {lateness: 1m, drops: 100%}
 // runThroughProxy runs a workload, which has to pass, and returns its record.
 func runThroughProxy(t *testing.T, workload string, args ...string) *results.Run {
 	t.Helper()
-	file, out := filepath.Join(t.TempDir(), "w.yaml"), t.TempDir()
+	file := filepath.Join(t.TempDir(), "w.yaml")
+	out := t.TempDir()
 	if err := os.WriteFile(file, []byte(workload), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -80,7 +80,8 @@ func (f *runFlags) chooseWorkload(flags *pflag.FlagSet, args []string) (string, 
 			if path, _, _ := strings.Cut(set, "="); hasKey(f.set, path) {
 				return "", usagef("--%s and --set %s=… set the same value: omit one of them", q.name, path)
 			}
-			sets, origin[set] = append(sets, set), "--"+q.name+" "+value
+			sets = append(sets, set)
+			origin[set] = "--" + q.name + " " + value
 		}
 	}
 	if len(args) == 1 {

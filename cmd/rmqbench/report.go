@@ -119,7 +119,8 @@ func latestRun() (latest string) {
 	for _, dir := range dirs {
 		info, err := os.Stat(filepath.Join(dir, results.RunFile))
 		if err == nil && info.ModTime().After(newest) && isFile(filepath.Join(dir, results.TimelineFile)) {
-			latest, newest = dir, info.ModTime()
+			latest = dir
+			newest = info.ModTime()
 		}
 	}
 	return latest

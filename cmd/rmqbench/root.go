@@ -138,7 +138,8 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 			names = append(names, sub.Name())
 		}
 	}
-	text, near := i18n.Sprintf("unknown command %q", args[0]), synonyms.Nearest(args[0], names)
+	text := i18n.Sprintf("unknown command %q", args[0])
+	near := synonyms.Nearest(args[0], names)
 	if suggested := cmd.SuggestionsFor(args[0]); near == "" && len(suggested) > 0 { // short prefixes
 		near = suggested[0]
 	} else if !cmd.HasParent() && strings.HasSuffix(args[0], ".yaml") {

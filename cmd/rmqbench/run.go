@@ -170,8 +170,11 @@ func (s *state) runOptions(workload string, f *runFlags) (runner.Options, error)
 	if err != nil {
 		return o, err
 	}
-	o.Workload, o.Out, o.Data = workload, f.out, f.data
-	o.Created, o.Pprof = f.page.follow, f.pprof
+	o.Workload = workload
+	o.Out = f.out
+	o.Data = f.data
+	o.Created = f.page.follow
+	o.Pprof = f.pprof
 	if err := cmp.Or(f.check(), f.fleet.configure(&o)); err != nil {
 		return o, usageError(err)
 	}

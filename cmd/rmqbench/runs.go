@@ -81,7 +81,8 @@ func isArchive(arg string) bool { return isFile(arg) && !strings.HasSuffix(arg, 
 // An argument that does not exist is an error.
 func openReadable(args []string) (recs []*results.Record, skipped []i18n.Message, err error) {
 	for _, arg := range args {
-		dir, paths := resolveRunDir(arg), []string{arg}
+		dir := resolveRunDir(arg)
+		paths := []string{arg}
 		var searches []string
 		switch {
 		case isArchive(arg):

@@ -61,7 +61,8 @@ func writeFirstRound(t *testing.T, workload, drivers, out string) {
 	}
 	for i, one := range jobs {
 		run := one.Describe()
-		run.Started, run.Verdict.Status = testNow.Add(time.Duration(i)*time.Minute), results.Valid
+		run.Started = testNow.Add(time.Duration(i) * time.Minute)
+		run.Verdict.Status = results.Valid
 		run.Finished = run.Started.Add(time.Second)
 		run.Phases = []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 9, Count: 9, Rate: 9}}}}
 		w, err := results.Create(filepath.Join(out, one.Options.Out, "1"), run)

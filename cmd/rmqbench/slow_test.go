@@ -149,7 +149,8 @@ func TestCapacityExternal(t *testing.T) {
 	}
 	defer cluster.Stop() //nolint:errcheck // its directory is removed
 	dir := t.TempDir()
-	out, profile := filepath.Join(dir, "search"), writeFile(t, dir, "prod.yaml", "{name: external, kind: external, tls: true}")
+	out := filepath.Join(dir, "search")
+	profile := writeFile(t, dir, "prod.yaml", "{name: external, kind: external, tls: true}")
 	var stdout, stderr string
 	var code int
 	c := undisturbedSearch(t, out, func() {
@@ -194,7 +195,8 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rec.Run.Finished, rec.Run.Verdict = time.Time{}, results.Verdict{}
+	rec.Run.Finished = time.Time{}
+	rec.Run.Verdict = results.Verdict{}
 	if err := rec.Save(); err != nil {
 		t.Fatal(err)
 	}
@@ -268,7 +270,8 @@ func TestCalibrate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it takes some seconds")
 	}
-	file, dir := filepath.Join(t.TempDir(), "c.json"), t.TempDir()
+	file := filepath.Join(t.TempDir(), "c.json")
+	dir := t.TempDir()
 	stdout, stderr, code := execute(t, "calibrate", "--quick", "--json", "--file", file, "--data", dir)
 	var printed results.Calibration
 	if err := json.Unmarshal([]byte(stdout), &printed); err != nil || code != 0 {
@@ -286,7 +289,8 @@ func TestCalibrate(t *testing.T) {
 // It mostly waits, for a delay and for a retry.
 func TestFeaturesOfExternalCluster(t *testing.T) {
 	t.Parallel()
-	data, out := t.TempDir(), t.TempDir()
+	data := t.TempDir()
+	out := t.TempDir()
 	cluster, err := refbroker.Start(t.Context(), refbroker.Config{Dir: data})
 	if err != nil {
 		t.Fatal(err)

@@ -37,7 +37,9 @@ func TestWorkloadMayOnlyTuneBrokers(t *testing.T) {
 
 func TestDryRunListsFilesAndCommands(t *testing.T) {
 	t.Parallel()
-	body, trace, link := writeYAML(t, "private"), writeYAML(t, "0.1\n0.2\n"), filepath.Join(t.TempDir(), "link")
+	body := writeYAML(t, "private")
+	trace := writeYAML(t, "0.1\n0.2\n")
+	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(body, link); err != nil {
 		t.Fatal(err)
 	}

@@ -107,7 +107,8 @@ func (s *state) validateAll(all []string, f *runFlags) error {
 		if err == nil {
 			result.Plan, text = plan.WithoutSecrets(), i18n.Sprintf("%s: valid\n%s", workload, asLines(append(plan.DescribeFiles(), warnings)))
 		} else {
-			code, failed = cmp.Or(code, exitCode(err)), failed+1
+			code = cmp.Or(code, exitCode(err))
+			failed = failed + 1
 			text = i18n.Sprintf("%s: not valid\n%s\n", workload, err)
 			if problems, ok := errors.AsType[*workloads.Errors](err); ok {
 				result.Errors = problems.List

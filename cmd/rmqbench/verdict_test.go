@@ -37,7 +37,8 @@ func TestRejectedSendsFail(t *testing.T) {
 				r.Error(protocol.RespSystemError, "disk-full")
 				return true
 			})
-			dir, junit := filepath.Join(t.TempDir(), "run"), filepath.Join(t.TempDir(), "gate.xml")
+			dir := filepath.Join(t.TempDir(), "run")
+			junit := filepath.Join(t.TempDir(), "gate.xml")
 			stdout, stderr, code := execute(t, "run", "--rate", "100/s", "--duration", c.duration, "--driver", "wire", "--out", dir,
 				"--namesrv", cluster.NameServer(), "--set", "limits={lateness: 1m, abortAfter: 1s}", "--set", "producers.producer.timeout=1m")
 			if text := strings.Join(strings.Fields(stdout), " "); code != exitThreshold || !strings.HasPrefix(text, "FAIL") ||

@@ -62,7 +62,8 @@ func (l Load) Run(ctx context.Context, leadIn, length time.Duration) (Result, er
 	}
 	running, failed := errgroup.WithContext(ctx)
 	defer context.AfterFunc(failed, func() { phase.Store(ending) })()
-	meters, began := make([]*Meter, len(l)), time.Now()
+	meters := make([]*Meter, len(l))
+	began := time.Now()
 	for i, loop := range l {
 		meters[i] = &Meter{phase: &phase, hist: newHistogram()}
 		running.Go(func() error { return loop.Run(meters[i]) })

@@ -58,7 +58,8 @@ func TestSenders(t *testing.T) {
 				return
 			}
 			got.P50, got.P99 = got.P50.Round(time.Millisecond), got.P99.Round(time.Millisecond)
-			c.want.P50, c.want.P99 = 10*time.Millisecond, 10*time.Millisecond
+			c.want.P50 = 10 * time.Millisecond
+			c.want.P99 = 10 * time.Millisecond
 			if err != nil || got != c.want {
 				t.Errorf("%s: got %+v, %v; want %+v, %q", name, got, err, c.want, c.wantErr)
 			}

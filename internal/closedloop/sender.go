@@ -27,7 +27,9 @@ func ConnectSenders(ctx context.Context, d driver.Driver, cfg driver.ProducerCon
 	for i := range producers {
 		s := &sender{next: next, topics: topics, firstTopic: i * len(topics) / producers, stopped: make(chan error, cfg.MaxInFlight)}
 		cfg.Instance = fmt.Sprintf("%s-%d-%d", cfg.Group, i, rand.Uint32())
-		cfg.Timeout, cfg.Done, cfg.Stagger = sendTimeout, s.handleResult, float64(i)/float64(producers)
+		cfg.Timeout = sendTimeout
+		cfg.Done = s.handleResult
+		cfg.Stagger = float64(i) / float64(producers)
 		if s.producer, err = d.NewProducer(ctx, cfg); err != nil {
 			return nil, errors.Join(err, l.Close())
 		}
@@ -75,7 +77,8 @@ func (s *sender) send(m *driver.Message) {
 		s.stopped <- nil
 		return
 	}
-	m.Topic, m.Called = s.topics[m.TopicIndex], time.Now()
+	m.Topic = s.topics[m.TopicIndex]
+	m.Called = time.Now()
 	s.producer.Send(m)
 }
 

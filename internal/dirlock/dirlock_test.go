@@ -26,7 +26,8 @@ func TestRemoveAbandoned(t *testing.T) {
 		}
 		return l
 	}
-	alive, dead := take("rmqbench-alive"), take("rmqbench-dead")
+	alive := take("rmqbench-alive")
+	dead := take("rmqbench-dead")
 	defer alive.Close()
 	copied, err := unix.Dup(int(dead.file.Fd())) // as a child has it between fork and exec
 	if err != nil {

@@ -266,7 +266,8 @@ var mustEscape = func() (t [256]bool) {
 	for b := range 0x20 {
 		t[b] = true
 	}
-	t['"'], t['\\'] = true, true
+	t['"'] = true
+	t['\\'] = true
 	return t
 }()
 

@@ -62,7 +62,8 @@ func (s *Scanner) Object(f func(key string)) error {
 		var key string
 		b := s.b[s.i:]
 		if end := skipPlain(b, 1, '"'); end+1 < len(b) && b[0] == '"' && b[end] == '"' && b[end+1] == ':' { // shortcut
-			key, s.i = alias(b[1:end]), s.i+end+2
+			key = alias(b[1:end])
+			s.i = s.i + end + 2
 		} else if s.consume('}') {
 			return nil
 		} else {
@@ -95,7 +96,8 @@ func AppendMembers[M ~struct{ Key, Value string }](s *Scanner, all []M, limit in
 			if size == 0 {
 				break
 			}
-			all, s.i = append(all, M{key, value}), s.i+size
+			all = append(all, M{key, value})
+			s.i = s.i + size
 		}
 	})
 	return all
@@ -254,7 +256,9 @@ func (s *Scanner) skipQuoted() {
 // quoted reads a string and returns it without its escapes. It can work in place, because no escape is shorter than
 // what it stands for.
 func (s *Scanner) quoted() []byte {
-	b, quote, start := s.b, s.b[s.i], s.i+1
+	b := s.b
+	quote := s.b[s.i]
+	start := s.i + 1
 	i := skipPlain(b, start, quote)
 	for w := i; i < len(b); { // b[start:w] is the result so far
 		switch c := b[i]; {
@@ -276,7 +280,8 @@ func (s *Scanner) quoted() []byte {
 			i = s.i
 		}
 		end := skipPlain(b, i, quote)
-		w, i = w+copy(b[w:], b[i:end]), end
+		w = w + copy(b[w:], b[i:end])
+		i = end
 	}
 	s.i = len(b)
 	s.Fail()

@@ -15,7 +15,8 @@ const ones, highs = 0x0101010101010101, 0x8080808080808080
 func skipPlain(b []byte, i int, quote byte) int {
 	for ; i <= len(b)-8; i += 8 {
 		w := binary.LittleEndian.Uint64(b[i : i+8])
-		quotes, backslashes := (w^(ones*uint64(quote)))-ones, (w^(ones*'\\'))-ones
+		quotes := (w ^ (ones * uint64(quote))) - ones
+		backslashes := (w ^ (ones * '\\')) - ones
 		if found := (quotes | backslashes) &^ w & highs; found != 0 {
 			return i + bits.TrailingZeros64(found)>>3
 		}
@@ -28,7 +29,9 @@ func skipPlain(b []byte, i int, quote byte) int {
 func skipUnescaped(s string, i int) int {
 	for ; i <= len(s)-8; i += 8 {
 		w := binary.LittleEndian.Uint64([]byte(s[i : i+8]))
-		quotes, backslashes, controls := (w^(ones*'"'))-ones, (w^(ones*'\\'))-ones, w-ones*' '
+		quotes := (w ^ (ones * '"')) - ones
+		backslashes := (w ^ (ones * '\\')) - ones
+		controls := w - ones*' '
 		if found := (quotes | backslashes | controls) &^ w & highs; found != 0 {
 			return i + bits.TrailingZeros64(found)>>3
 		}

@@ -69,7 +69,8 @@ func (l *converter) charge(n int64) {
 		l.grown = grown
 	}
 	if err := l.budget.Take(n); err != nil && l.err == nil {
-		l.err, l.i = err, len(l.src)
+		l.err = err
+		l.i = len(l.src)
 	}
 }
 
@@ -154,7 +155,8 @@ func (l *converter) value(depth int, to target) {
 
 func (l *converter) object(depth int, to target) {
 	l.i++
-	element, cost := to.element(), ElementCost(to.t)
+	element := to.element()
+	cost := ElementCost(to.t)
 	l.out = append(l.out, '{')
 	for more, first := false, true; l.next('}', &more); first = false {
 		l.charge(cost)
@@ -194,7 +196,8 @@ func (l *converter) renameMember(start int, t reflect.Type) target {
 
 func (l *converter) array(depth int, to target) {
 	l.i++
-	element, cost := to.element(), ElementCost(to.t)
+	element := to.element()
+	cost := ElementCost(to.t)
 	l.out = append(l.out, '[')
 	for more := false; l.next(']', &more); {
 		l.charge(cost)

@@ -24,12 +24,14 @@ func bloomLines(t *testing.T) (inputs, outputs []string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ask, say := fmt.Sprint("bloom ", form[0], " ", form[1]), fmt.Sprint(b.Bits, " ", b.Positions)
+		ask := fmt.Sprint("bloom ", form[0], " ", form[1])
+		say := fmt.Sprint(b.Bits, " ", b.Positions)
 		for _, key := range bloomKeys() {
 			if key == "" {
 				continue // the oracle's line format cannot express it
 			}
-			positions, bits := b.Of(key), make([]byte, b.Bits/8)
+			positions := b.Of(key)
+			bits := make([]byte, b.Bits/8)
 			b.Set(bits, positions)
 			if !b.Has(bits, positions) || !b.Valid(b.Bits, positions) {
 				t.Errorf("%q is not in its own filter", key)
@@ -37,7 +39,8 @@ func bloomLines(t *testing.T) (inputs, outputs []string) {
 			ask += " " + encoded(key)
 			say += " " + strings.ReplaceAll(strings.Trim(fmt.Sprint(positions), "[]"), " ", ",") + "/" + hex.EncodeToString(bits)
 		}
-		inputs, outputs = append(inputs, ask), append(outputs, say)
+		inputs = append(inputs, ask)
+		outputs = append(outputs, say)
 	}
 	for percent := 1; percent < 100; percent++ {
 		for _, n := range []int{1, 2, 3, 8, 31, 32, 100, 4096} {

@@ -123,7 +123,8 @@ func ordered(op opcode, l, r value) value {
 		if !lok || !rok {
 			return value{kind: failed}
 		}
-		l, r = number(lf), number(rf)
+		l = number(lf)
+		r = number(rf)
 	}
 	c, ok := compare(l, r)
 	switch op {

@@ -77,7 +77,8 @@ func (l *lexer) next() (token, *Error) {
 		if end < 0 {
 			return token{}, l.unfinished(t.start)
 		}
-		t.kind, t.end = tokString, end
+		t.kind = tokString
+		t.end = end
 	default:
 		l.scanSymbol(&t)
 		if t.end == t.start {
@@ -192,7 +193,8 @@ func (l *lexer) scanName(t *token) {
 // scanNumber scans an integer or a float, whichever is longer.
 func (l *lexer) scanNumber(t *token) {
 	digits := skipDigits(l.text, t.start)
-	t.kind, t.end = tokFloat, digits
+	t.kind = tokFloat
+	t.end = digits
 	if digits < len(l.text) && l.text[digits] == '.' {
 		t.end = skipExponent(l.text, skipDigits(l.text, digits+1), 'e')
 		return
@@ -239,7 +241,8 @@ var symbols = []tokenKind{
 func (l *lexer) scanSymbol(t *token) {
 	for _, k := range symbols {
 		if s := strings.Trim(tokenNames[k], `"`); strings.HasPrefix(l.text[t.start:], s) {
-			t.kind, t.end = k, t.start+len(s)
+			t.kind = k
+			t.end = t.start + len(s)
 			return
 		}
 	}

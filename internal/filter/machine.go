@@ -221,7 +221,8 @@ func (m *machine) loadProperties(properties string) {
 	for properties != "" {
 		pair := properties
 		if end := strings.IndexByte(properties, pairEnd); end >= 0 {
-			pair, properties = properties[:end], properties[end+1:]
+			pair = properties[:end]
+			properties = properties[end+1:]
 		} else {
 			properties = ""
 		}

@@ -21,7 +21,9 @@ func oracle(t *testing.T, lines []string) []string {
 	cmd := exec.CommandContext(ctx, peer.Java, "-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home="+t.TempDir(),
 		"-cp", peer.Classpath, "testdata/oracle/FilterOracle.java")
 	var out, logs bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(strings.Join(lines, "\n")+"\n"), &out, &logs
+	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n") + "\n")
+	cmd.Stdout = &out
+	cmd.Stderr = &logs
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("oracle: %v\n%s", err, logs.String())
 	}
@@ -76,7 +78,8 @@ func runQueries(t *testing.T, all ...queries) {
 	var lines []string
 	total := 0
 	for _, q := range all {
-		lines, total = append(lines, q.lines...), total+q.count
+		lines = append(lines, q.lines...)
+		total = total + q.count
 	}
 	outputs := oracle(t, lines)
 	if len(outputs) != total {

@@ -60,7 +60,8 @@ func (w *writer) and(depth int) {
 
 // predicate returns an expression that compiles.
 func (w *writer) predicate() {
-	name, not := w.name(), w.one("", "", "NOT ")
+	name := w.name()
+	not := w.one("", "", "NOT ")
 	number := func() string {
 		return w.one("-", "", "", "+") + w.one("0", "1", "5", "5l", "10", "2147483648", "0.5", "5.0", "5e0", "1e3")
 	}
@@ -224,7 +225,8 @@ func randomExpressions(n int, seed uint64) queries {
 	}
 	return expressionQueries("random", properties, expressions, func(t *testing.T, outputs []evalResult) {
 		t.Logf("seed %d", seed)
-		counts, wrong := map[string]int{}, 0
+		counts := map[string]int{}
+		wrong := 0
 		for i, want := range outputs {
 			want.count(counts)
 			if got := ourResult(properties, expressions[i]); got != want {

@@ -222,7 +222,8 @@ func (m Message) String() string { return m.Text }
 
 // Map returns the message with f applied to its text, and to those of its arguments.
 func (m Message) Map(f func(string) string) Message {
-	m.Text, m.Args = f(m.Text), slices.Clone(m.Args)
+	m.Text = f(m.Text)
+	m.Args = slices.Clone(m.Args)
 	for i, arg := range m.Args {
 		m.Args[i] = arg.Map(f)
 	}

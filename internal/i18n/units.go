@@ -36,7 +36,9 @@ func Micros[T int64 | float64](micros T) string {
 // LongDuration formats a duration in whole seconds: "1 h 5 min", "1 min 23 s", "12 s".
 func LongDuration(d time.Duration) string {
 	d = d.Round(time.Second)
-	h, m, s := int(d.Hours()), int(d.Minutes())%60, int(d.Seconds())%60
+	h := int(d.Hours())
+	m := int(d.Minutes()) % 60
+	s := int(d.Seconds()) % 60
 	switch {
 	case h > 0:
 		return fmt.Sprintf("%d h %d min", h, m)

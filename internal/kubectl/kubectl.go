@@ -53,7 +53,8 @@ func (c Client) Run(ctx context.Context, input []byte, args ...string) ([]byte, 
 	defer cancel()
 	var stderr strings.Builder
 	cmd := c.Command(ctx, args...)
-	cmd.Stdin, cmd.Stderr = bytes.NewReader(input), &stderr
+	cmd.Stdin = bytes.NewReader(input)
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	switch {
 	case err == nil:

@@ -108,7 +108,8 @@ func splitEntry(l string) (key, value string) {
 			break
 		}
 	}
-	key, value = l[:end], strings.TrimLeft(l[end:], blanks)
+	key = l[:end]
+	value = strings.TrimLeft(l[end:], blanks)
 	if value != "" && (value[0] == '=' || value[0] == ':') {
 		value = strings.TrimLeft(value[1:], blanks)
 	}

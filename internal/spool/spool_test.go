@@ -10,7 +10,8 @@ import (
 func TestStalledQueue(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		q, release := New(2), make(chan struct{})
+		q := New(2)
+		release := make(chan struct{})
 		var got []int
 		offer := func(i int) {
 			q.Offer(func() { got = append(got, i) }, func(n int) { got = append(got, -n) })

@@ -73,7 +73,8 @@ func (b Brokers) checkComplete(found map[int32]History, total int32) ([]History,
 	if len(found) != int(total) {
 		return nil, fmt.Errorf("%d queues have a leader, want %d", len(found), total)
 	}
-	queues, used := make([]History, total), map[protocol.MessageQueue]bool{}
+	queues := make([]History, total)
+	used := map[protocol.MessageQueue]bool{}
 	for id, h := range found {
 		if id < 0 || id >= total {
 			return nil, fmt.Errorf("queue ID %d is out of range for %d queues", id, total)
@@ -110,7 +111,8 @@ func (b Brokers) Grow(topic string, total int32, targets []string, now int64) (*
 	case total > maxQueues:
 		return nil, fmt.Errorf("a static topic can have %d queues at most", maxQueues)
 	}
-	led, names := countLed(queues), slices.Concat(targets, slices.Collect(maps.Keys(b)))
+	led := countLed(queues)
+	names := slices.Concat(targets, slices.Collect(maps.Keys(b)))
 	for id := int32(len(queues)); id < total; id++ {
 		name := slices.MinFunc(names, func(x, y string) int {
 			return cmp.Or(cmp.Compare(led[x], led[y]), cmp.Compare(x, y))
@@ -176,7 +178,8 @@ func quotas(queues []History, targets []string) map[string]int {
 func (b Brokers) moveQueue(p *Plan, h History, id int32, to string) {
 	from := h.Leader()
 	part := b.newPart(p.Topic, to)
-	part.Gen, part.LogicOffset = h[len(h)-1].Gen+1, -1
+	part.Gen = h[len(h)-1].Gen + 1
+	part.LogicOffset = -1
 	h = append(slices.Clone(h), part)
 	b[from].MappingDetail.HostedQueues[id] = h
 	b[to].MappingDetail.HostedQueues[id] = h
@@ -201,7 +204,8 @@ func (b Brokers) newPart(topic, name string) Part {
 func (b Brokers) addBroker(topic, name string) {
 	if b[name] == nil {
 		c := protocol.NewTopicConfig(topic)
-		c.ReadQueueNums, c.WriteQueueNums = 0, 0
+		c.ReadQueueNums = 0
+		c.WriteQueueNums = 0
 		b[name] = &protocol.TopicConfigAndMapping{TopicConfig: c, MappingDetail: &Mapping{
 			TopicQueueMappingInfo: protocol.TopicQueueMappingInfo{Topic: topic, Scope: Scope, BrokerName: name},
 		}}
@@ -216,12 +220,14 @@ const epochStep = 1000
 
 // finish gives all brokers a new epoch and the number of queues, and checks the result.
 func (b Brokers) finish(p *Plan, total int32, now int64) (*Plan, error) {
-	p.Brokers, p.Epoch = b, now
+	p.Brokers = b
+	p.Epoch = now
 	for _, c := range b {
 		p.Epoch = max(p.Epoch, c.MappingDetail.Epoch+epochStep)
 	}
 	for _, c := range b {
-		c.MappingDetail.Epoch, c.MappingDetail.TotalQueues = p.Epoch, total
+		c.MappingDetail.Epoch = p.Epoch
+		c.MappingDetail.TotalQueues = total
 	}
 	if _, err := b.Queues(p.Topic); err != nil {
 		return nil, fmt.Errorf("the plan is inconsistent: %w", err)
@@ -240,7 +246,8 @@ func (p *Plan) AddBrokers(names ...string) {
 		if p.Brokers[name] == nil {
 			p.Brokers.addBroker(p.Topic, name)
 			m := p.Brokers[name].MappingDetail
-			m.Epoch, m.TotalQueues = p.Epoch, total
+			m.Epoch = p.Epoch
+			m.TotalQueues = total
 		}
 	}
 }

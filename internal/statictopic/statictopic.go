@@ -87,11 +87,14 @@ func (h History) PullResponse(p *Part, requested int64, a Pull) Pull {
 	switch {
 	case a.Code == protocol.RespSuccess:
 	case requested < a.Min && p == h.At(0):
-		a.Code, a.Next = protocol.RespPullOffsetMoved, a.Min
+		a.Code = protocol.RespPullOffsetMoved
+		a.Next = a.Min
 	case requested < a.Min:
-		a.Code, a.Next = protocol.RespPullRetryImmediately, a.Min
+		a.Code = protocol.RespPullRetryImmediately
+		a.Next = a.Min
 	case requested >= a.Max && next != nil:
-		p, a = next, Pull{Code: protocol.RespPullRetryImmediately, Next: next.StartOffset, Min: next.StartOffset, Max: next.StartOffset}
+		p = next
+		a = Pull{Code: protocol.RespPullRetryImmediately, Next: next.StartOffset, Min: next.StartOffset, Max: next.StartOffset}
 	case requested >= a.Max && p.Gen < h[len(h)-1].Gen:
 		a.Code = protocol.RespPullNotFound // the next part cannot be read yet
 	}
@@ -185,11 +188,13 @@ func Info(m *Mapping) protocol.TopicQueueMappingInfo {
 // Leaders returns the leader of each queue according to a route. It is empty if the topic is not static. While
 // a queue moves, the leader with the newer epoch wins.
 func Leaders(route *protocol.TopicRouteData) map[int32]string {
-	leaders, epochs := map[int32]string{}, map[int32]int64{}
+	leaders := map[int32]string{}
+	epochs := map[int32]int64{}
 	for name, info := range route.TopicQueueMappingByBroker {
 		for id := range info.CurrIDMap {
 			if info.Epoch >= epochs[id] {
-				leaders[id], epochs[id] = name, info.Epoch
+				leaders[id] = name
+				epochs[id] = info.Epoch
 			}
 		}
 	}

@@ -103,7 +103,10 @@ func TestUpdate(t *testing.T) {
 	t.Parallel()
 	mapping := func(epoch int64, queues map[int32][]Part) *Mapping {
 		m := &Mapping{HostedQueues: queues}
-		m.Topic, m.Scope, m.BrokerName, m.Epoch = "T", Scope, "a", epoch
+		m.Topic = "T"
+		m.Scope = Scope
+		m.BrokerName = "a"
+		m.Epoch = epoch
 		return m
 	}
 	queue := func(h History) map[int32][]Part { return map[int32][]Part{0: h} }
@@ -174,7 +177,9 @@ func (w *world) change(t *rapid.T, p *Plan, err error) {
 	}
 	w.look(t)
 	for range len(w.queues) - len(w.sent) {
-		w.sent, w.got, w.at = append(w.sent, nil), append(w.got, nil), append(w.at, 0)
+		w.sent = append(w.sent, nil)
+		w.got = append(w.got, nil)
+		w.at = append(w.at, 0)
 	}
 	w.send(t)
 	for id := range w.sent {
@@ -191,7 +196,8 @@ func (w *world) send(*rapid.T) {
 	for id, h := range w.queues {
 		n := len(w.sent[id])
 		to := place(&h[len(h)-1])
-		w.stored[to], w.sent[id] = append(w.stored[to], n), append(w.sent[id], n)
+		w.stored[to] = append(w.stored[to], n)
+		w.sent[id] = append(w.sent[id], n)
 	}
 }
 
@@ -200,13 +206,15 @@ func (w *world) send(*rapid.T) {
 func (w *world) pull(t *rapid.T, id int) bool {
 	h := w.queues[id]
 	p := h.At(w.at[id])
-	all, requested := w.stored[place(p)], Physical(p, w.at[id])
+	all := w.stored[place(p)]
+	requested := Physical(p, w.at[id])
 	end := int64(len(all))
 	a := Pull{Code: protocol.RespPullNotFound, Next: end, Max: end}
 	if requested < end {
 		most := min(end, requested+3)
 		w.got[id] = append(w.got[id], all[requested:most]...)
-		a.Code, a.Next = protocol.RespSuccess, most
+		a.Code = protocol.RespSuccess
+		a.Next = most
 	}
 	a = h.PullResponse(p, requested, a)
 	if a.Next < w.at[id] || a.Next > a.Max {

@@ -39,14 +39,16 @@ func MinSeriesLength(o Options) int {
 func FindChangePoints(values []float64, o Options) []ChangePoint {
 	o = o.withDefaults()
 	random := rand.New(rand.NewPCG(o.Seed, uint64(len(values))))
-	finite, limit := make([]float64, len(values)), finiteLimit(Metric{Base: values})
+	finite := make([]float64, len(values))
+	limit := finiteLimit(Metric{Base: values})
 	for i, v := range values {
 		finite[i] = min(v, limit)
 	}
 	places := splitSeries(finite, 0, o, random)
 	slices.Sort(places)
 	for { // remove the smallest change until all reach MinEffect
-		points, weakest := compareSegments(values, places, o), -1
+		points := compareSegments(values, places, o)
+		weakest := -1
 		for i, b := range points {
 			if by := Change(b.Ratio); by < o.MinEffect && (weakest < 0 || by < Change(points[weakest].Ratio)) {
 				weakest = i
@@ -127,7 +129,8 @@ func (f *splitFinder) bestSplit(values []float64) (at int, distance float64) {
 		between, after := 0.0, 0.0
 		for k := t; k < n; k++ {
 			toLeft := f.sums[t*n+k]
-			between, after = between+toLeft, after+f.sums[k*n+k]-toLeft
+			between = between + toLeft
+			after = after + f.sums[k*n+k] - toLeft
 			if k-t+1 < minSegment {
 				continue
 			}

@@ -50,7 +50,8 @@ func CompareAll(all []Metric, o Options) []Effect {
 
 // options returns o with the metric's direction and minimum effect.
 func (m Metric) options(o Options) Options {
-	o.Better, o.MinEffect = m.Better, cmp.Or(m.MinEffect, o.MinEffect)
+	o.Better = m.Better
+	o.MinEffect = cmp.Or(m.MinEffect, o.MinEffect)
 	return o
 }
 
@@ -141,7 +142,9 @@ func rank(m Metric, baseRuns int) ranked {
 		run int
 	}
 	var all []value
-	lowest, sum, limit := math.Inf(1), 0.0, finiteLimit(m)
+	lowest := math.Inf(1)
+	sum := 0.0
+	limit := finiteLimit(m)
 	add := func(values []float64, first int) {
 		for i, v := range values {
 			if !math.IsNaN(v) && !math.IsInf(v, -1) {
@@ -168,7 +171,8 @@ func rank(m Metric, baseRuns int) ranked {
 	slices.SortFunc(all, func(a, b value) int { return cmp.Compare(a.v, b.v) })
 	r := ranked{}
 	for _, v := range all {
-		r.values, r.runs = append(r.values, v.v), append(r.runs, v.run)
+		r.values = append(r.values, v.v)
+		r.runs = append(r.runs, v.run)
 	}
 	return r
 }
@@ -262,9 +266,11 @@ func rangePValue(samples [][]float64, o Options) float64 {
 	var all []float64
 	var of []int // the sample of each run
 	for i, s := range samples {
-		all, of = append(all, s...), append(of, slices.Repeat([]int{i}, len(s))...)
+		all = append(all, s...)
+		of = append(of, slices.Repeat([]int{i}, len(s))...)
 	}
-	m, medians := rank(Metric{Base: all}, len(all)), make([]sampleMedian, len(samples))
+	m := rank(Metric{Base: all}, len(all))
+	medians := make([]sampleMedian, len(samples))
 	truth := m.medianRange(of, medians)
 	random := rand.New(rand.NewPCG(o.Seed, uint64(len(all))))
 	above, total := 1, 1
@@ -280,10 +286,13 @@ func rangePValue(samples [][]float64, o Options) float64 {
 // medianRange is distance for the two samples that are furthest apart. It overwrites samples.
 func (r ranked) medianRange(sampleOf []int, samples []sampleMedian) float64 {
 	clear(samples)
-	spread, low, high := r.medians(sampleOf, samples), math.Inf(1), math.Inf(-1)
+	spread := r.medians(sampleOf, samples)
+	low := math.Inf(1)
+	high := math.Inf(-1)
 	for _, s := range samples {
 		if s.runs > 0 {
-			low, high = min(low, s.median), max(high, s.median)
+			low = min(low, s.median)
+			high = max(high, s.median)
 		}
 	}
 	return (high - low) / spread

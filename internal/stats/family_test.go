@@ -24,7 +24,8 @@ func TestCompareAll(t *testing.T) {
 	higher := metrics(8, 8, 0.7)
 	higher[0].Better = results.Higher
 	gap := metrics(8, 8, 1.5)
-	gap[0].Other[3], gap[0].Base[0] = math.NaN(), math.Inf(-1)
+	gap[0].Other[3] = math.NaN()
+	gap[0].Base[0] = math.Inf(-1)
 	lost := metrics(6, 6, 1)
 	lost[0] = Metric{Base: make([]float64, 6), Other: []float64{1, 2, 1, 3, 1, 1}, Better: results.Lower}
 	own := metrics(8, 8, 1.5)
@@ -135,7 +136,8 @@ func TestCompareExtremesErrorRates(t *testing.T) {
 				}
 				return n
 			}
-			same, slower := found(1), found(1.4)
+			same := found(1)
+			slower := found(1.4)
 			t.Logf("of %d: %d when all are the same, %d when one is slower by 40 %%", trials, same, slower)
 			if same > trials*7/100 { // 5 %, and what chance does to so many trials
 				t.Errorf("sides that are the same differ in %d of %d cases", same, trials)

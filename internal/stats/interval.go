@@ -21,7 +21,8 @@ func interval(base, other []float64, o Options) (low, high float64) {
 	}
 	low, high = rankInterval(base, other, o.Confidence)
 	if yuenLow, yuenHigh, ok := yuenInterval(base, other, o.Confidence); ok {
-		low, high = min(low, yuenLow), max(high, yuenHigh)
+		low = min(low, yuenLow)
+		high = max(high, yuenHigh)
 	}
 	ratio := Ratio(Median(base), Median(other))
 	return min(low, ratio), max(high, ratio)
@@ -111,7 +112,8 @@ const (
 func mannWhitney(base, other []float64) float64 {
 	ranks, _ := stats.Rank(slices.Concat(base, other)) // fails only for empty input
 	rankSum, _ := stats.Sum(ranks[:len(base)])
-	n, m := float64(len(base)), float64(len(other))
+	n := float64(len(base))
+	m := float64(len(other))
 	u := rankSum - n*(n+1)/2
 	switch {
 	case u == n*m/2:

@@ -29,8 +29,10 @@ func TestIntervalCoverage(t *testing.T) {
 		{"3 times the spread", logNormal(0.1), logNormal(0.3)},
 	} {
 		for _, n := range [][2]int{{3, 3}, {4, 4}, {5, 5}, {10, 10}, {3, 10}} {
-			random, covered := rand.New(rand.NewPCG(uint64(n[0]), uint64(n[1]))), 0
-			base, other := make([]float64, n[0]), make([]float64, n[1])
+			random := rand.New(rand.NewPCG(uint64(n[0]), uint64(n[1])))
+			covered := 0
+			base := make([]float64, n[0])
+			other := make([]float64, n[1])
 			for range trials {
 				for i := range base {
 					base[i] = c.base(random)
@@ -54,7 +56,8 @@ func TestIntervalCoverage(t *testing.T) {
 // Few series without a change may be found to have one.
 func TestChangePointFalseAlarms(t *testing.T) {
 	t.Parallel()
-	random, alarms := rand.New(rand.NewPCG(21, 22)), 0
+	random := rand.New(rand.NewPCG(21, 22))
+	alarms := 0
 	const rows = 300
 	for range rows {
 		if len(FindChangePoints(runs(random, 24, 100, 0.1), Options{Confidence: 0.95, MinEffect: 1e-9})) > 0 {

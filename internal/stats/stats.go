@@ -98,7 +98,8 @@ func Compare(base, other []float64, o Options) Effect {
 
 // compare is Compare with another test.
 func compare(base, other []float64, o Options, test func(base, other []float64) float64) Effect {
-	base, other = sorted(base), sorted(other)
+	base = sorted(base)
+	other = sorted(other)
 	if len(base) == 0 || len(other) == 0 {
 		return Effect{Base: Median(base), Other: Median(other), Ratio: 1, High: math.Inf(1), P: 1, Detectable: math.Inf(1)}
 	}
@@ -106,7 +107,8 @@ func compare(base, other []float64, o Options, test func(base, other []float64) 
 	e.Ratio = Ratio(e.Base, e.Other)
 	e.Low, e.High = interval(base, other, o)
 	lowest := minP(len(base), len(other))
-	e.Result, e.Detectable = e.classify(lowest, o), math.Inf(1)
+	e.Result = e.classify(lowest, o)
+	e.Detectable = math.Inf(1)
 	if lowest <= o.alpha() {
 		e.Detectable = minDetectableChange(e, o.MinEffect, o.Confidence, normalQuantile(0.5+o.Confidence/2))
 	}

@@ -93,7 +93,9 @@ func TestErrorRates(t *testing.T) {
 	const trials, truth = 200, 1.1
 	for _, n := range []int{4, 5, 10} {
 		random := rand.New(rand.NewPCG(7, uint64(n)))
-		held, seen, alarms := 0, 0, 0
+		held := 0
+		seen := 0
+		alarms := 0
 		for i := range trials {
 			o := Options{Better: results.Lower, MinEffect: 1e-9, Seed: uint64(i)}
 			base := runs(random, n, 100, 0.05)
@@ -138,7 +140,8 @@ func TestMinRuns(t *testing.T) {
 func TestDetectableWithLittleNoise(t *testing.T) {
 	t.Parallel()
 	const trials = 200
-	random, seen := rand.New(rand.NewPCG(7, 1)), 0
+	random := rand.New(rand.NewPCG(7, 1))
+	seen := 0
 	for i := range trials {
 		o := Options{Better: results.Lower, MinEffect: 0.1, Seed: uint64(i)}
 		e := Compare(runs(random, 10, 100, 0.01), runs(random, 10, 100, 0.01), o)

@@ -161,11 +161,14 @@ var (
 
 // elideValues returns the first n characters of the line of a span, with "…" in place of all but keys and punctuation.
 func (r *Reader) elideValues(line string, at Span, n int) (shown string) {
-	runes, done := []rune(line), 0
+	runes := []rune(line)
+	done := 0
 	runes = runes[:min(max(n, 0), len(runes))]
 	keep := func(from, to int) {
-		from, to = min(max(from, done), len(runes)), min(max(to, done), len(runes))
-		shown, done = shown+betweenKeys.ReplaceAllString(string(runes[done:from]), "…")+string(runes[from:to]), to
+		from = min(max(from, done), len(runes))
+		to = min(max(to, done), len(runes))
+		shown = shown + betweenKeys.ReplaceAllString(string(runes[done:from]), "…") + string(runes[from:to])
+		done = to
 	}
 	keep(0, len([]rune(leadingKey.FindString(line))))
 	for _, key := range r.keys {
@@ -186,10 +189,14 @@ func excerpt(line string, column, width int) (text, carets string) {
 	from := min(max(column-1, 0), len(runes))
 	head, tail := "", ""
 	if start := from - excerptWidth/2; len(runes) > excerptWidth && start > 0 {
-		runes, from, head, carets = runes[start:], from-start, "…", " "
+		runes = runes[start:]
+		from = from - start
+		head = "…"
+		carets = " "
 	}
 	if len(runes) > excerptWidth {
-		runes, tail = runes[:excerptWidth], "…"
+		runes = runes[:excerptWidth]
+		tail = "…"
 	}
 	for _, r := range runes[:from] {
 		carets += [...]string{"", " ", "\u3000"}[i18n.RuneWidth(r)]

@@ -14,8 +14,12 @@ import (
 // ParseLenient is ParseFile for the files of Java programs, which read them with Jackson. The last of duplicate
 // keys counts. A byte order mark, directives, anchors, tags and further documents are ignored.
 func (r *Reader) ParseLenient(name string, data []byte) *Node {
-	defer func(scripts bool) { r.lenient, r.Scripts = false, scripts }(r.Scripts)
-	r.lenient, r.Scripts = true, true
+	defer func(scripts bool) {
+		r.lenient = false
+		r.Scripts = scripts
+	}(r.Scripts)
+	r.lenient = true
+	r.Scripts = true
 	return r.ParseFile(name, bytes.TrimPrefix(data, []byte("\ufeff")))
 }
 

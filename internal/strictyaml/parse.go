@@ -106,10 +106,15 @@ func unmask(text string) string {
 // recursive parser runs, because some of them can nest or multiply without bound.
 func (p *yamlParser) checkTokens(tokens token.Tokens) bool {
 	before, started := len(p.errs), false
-	depth, dashes, colons, line := 0, 0, 0, 0
+	depth := 0
+	dashes := 0
+	colons := 0
+	line := 0
 	for i, tk := range tokens {
 		if tk.Position.Line != line {
-			line, dashes, colons = tk.Position.Line, 0, 0
+			line = tk.Position.Line
+			dashes = 0
+			colons = 0
 		}
 		switch tk.Type {
 		case token.MappingStartType, token.SequenceStartType:
@@ -166,10 +171,12 @@ func (p *yamlParser) checkSingleLine(tokens token.Tokens, i int) bool {
 		return true
 	}
 	first = unmask(first)
-	at, prefix := p.tokenSpan(tk), ""
+	at := p.tokenSpan(tk)
+	prefix := ""
 	for line := min(tk.Position.Line, len(p.lines)); line > 0; line-- { // the token's position may be in any of its lines
 		if before, _, found := strings.Cut(p.lines[line-1], first); found {
-			at, prefix = p.span(line, utf8.RuneCountInString(before)+1, utf8.RuneCountInString(first)), before
+			at = p.span(line, utf8.RuneCountInString(before)+1, utf8.RuneCountInString(first))
+			prefix = before
 			break
 		}
 	}
@@ -204,11 +211,14 @@ func (p *yamlParser) reportMissingSpace(at Span, line string) {
 // reportSyntaxError reports an error of the YAML library at its token or, if a bracket is not closed,
 // at that bracket.
 func (p *yamlParser) reportSyntaxError(err error, tokens token.Tokens) {
-	at, pos, message := p.span(1, 1, 1), &token.Position{Line: 1, Column: 1}, i18n.MessageOf(err)
+	at := p.span(1, 1, 1)
+	pos := &token.Position{Line: 1, Column: 1}
+	message := i18n.MessageOf(err)
 	if syntax, ok := errors.AsType[*yaml.SyntaxError](err); ok {
 		message = i18n.Plain(quotedInput.ReplaceAllString(syntax.Message, "…"))
 		if syntax.Token != nil && syntax.Token.Position != nil {
-			at, pos = p.tokenSpan(syntax.Token), syntax.Token.Position
+			at = p.tokenSpan(syntax.Token)
+			pos = syntax.Token.Position
 		}
 	}
 	switch open := openBracket(tokens, pos); {

@@ -66,7 +66,8 @@ func (r *Reader) file(index int) file {
 func (r *Reader) Report(at Span, path string, message, suggestion i18n.Message) {
 	if !r.muted[at] {
 		clean := func(s string) string { return Printable(secret.ConcealURLs(unmask(s))) }
-		message, suggestion = message.Map(clean), suggestion.Map(clean)
+		message = message.Map(clean)
+		suggestion = suggestion.Map(clean)
 		r.errs = append(r.errs, &Error{
 			File: r.file(at.File).name, Line: at.Line, Column: at.Column, Width: at.Width, Path: path,
 			Message: message.Text, Suggestion: suggestion.Text, message: message, suggestion: suggestion, at: at,
@@ -80,7 +81,8 @@ func (r *Reader) Mute(n *Node) {
 	if r.muted == nil {
 		r.muted = map[Span]bool{}
 	}
-	n.Broken, r.muted[n.At] = true, true
+	n.Broken = true
+	r.muted[n.At] = true
 }
 
 // ErrorCount returns the number of errors that were reported so far.
@@ -133,7 +135,8 @@ func (r *Reader) checkEncoding(whole Span, data []byte) bool {
 		for c, n := utf8.DecodeRune(data); c != utf8.RuneError || n > 1; c, n = utf8.DecodeRune(data) {
 			at.Column++
 			if c == '\n' {
-				at.Line, at.Column = at.Line+1, 1
+				at.Line = at.Line + 1
+				at.Column = 1
 			}
 			data = data[n:]
 		}

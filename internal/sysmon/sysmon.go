@@ -53,7 +53,8 @@ func New(nodes func() []profiles.Node) *Monitor {
 
 // Sample returns what each node used since the last sample, by name.
 func (u *Monitor) Sample() map[string]results.NodePoint {
-	nodes, out := u.currentNodes(), map[string]results.NodePoint{}
+	nodes := u.currentNodes()
+	out := map[string]results.NodePoint{}
 	for i, p := range u.processes {
 		if i < len(nodes) {
 			p.setNode(nodes[i])
@@ -74,7 +75,8 @@ func (p *process) setNode(n profiles.Node) {
 	}
 	p.pid = n.PID
 	p.earlierCPU += p.last.cpu - p.initialCPU
-	p.initialCPU, p.last = 0, processStats{}
+	p.initialCPU = 0
+	p.last = processStats{}
 }
 
 func (p *process) sample(now time.Time) *results.NodePoint {
@@ -83,7 +85,9 @@ func (p *process) sample(now time.Time) *results.NodePoint {
 		return nil
 	}
 	if p.at.IsZero() {
-		p.initialCPU, p.last, p.at = s.cpu, s, now
+		p.initialCPU = s.cpu
+		p.last = s
+		p.at = now
 	}
 	point := results.NodePoint{
 		RSSBytes: s.rss, AnonBytes: s.anon, ReadBytes: s.read - p.last.read, WriteBytes: s.write - p.last.write,
@@ -91,7 +95,9 @@ func (p *process) sample(now time.Time) *results.NodePoint {
 	if d := now.Sub(p.at).Seconds(); d > 0 {
 		point.CPU = (s.cpu - p.last.cpu) / d
 	}
-	p.last, p.at, p.peakAnon = s, now, max(p.peakAnon, s.anon)
+	p.last = s
+	p.at = now
+	p.peakAnon = max(p.peakAnon, s.anon)
 	return &point
 }
 
@@ -121,7 +127,8 @@ func readProcess(pid int) (processStats, error) {
 		return processStats{}, os.ErrProcessDone
 	}
 	if io, err := proc.IO(); err == nil { // not permitted for processes of other users
-		s.read, s.write = int64(io.ReadBytes), int64(io.WriteBytes)
+		s.read = int64(io.ReadBytes)
+		s.write = int64(io.WriteBytes)
 	}
 	return s, nil
 }

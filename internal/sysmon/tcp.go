@@ -18,7 +18,8 @@ type TCPMonitor struct{ last map[socket]tcpCounters }
 
 // Sample returns the traffic since the last call, by remote address.
 func (m *TCPMonitor) Sample() map[string]results.Connections {
-	now, sums := readSockets(), map[string]results.Connections{}
+	now := readSockets()
+	sums := map[string]results.Connections{}
 	for s, c := range now {
 		last := m.last[s]
 		if address := s.remote.String(); c.sent != last.sent && m.last != nil {

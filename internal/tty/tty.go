@@ -130,7 +130,8 @@ func Wrap(text string, n int) []string {
 				lines = append(lines, line)
 				line = ""
 			}
-			line, space = strings.TrimLeft(line+space+part, " "), ""
+			line = strings.TrimLeft(line+space+part, " ")
+			space = ""
 		}
 	}
 	return append(lines, line)
@@ -144,7 +145,8 @@ func SplitAtBreaks(word string) []string {
 	for i, r := range word {
 		wide := i18n.RuneWidth(r) == 2 || i18n.RuneWidth(before) == 2
 		if i > from && wide && !strings.ContainsRune("，。；：！？、）”%", r) && !strings.ContainsRune("（“", before) {
-			parts, from = append(parts, word[from:i]), i
+			parts = append(parts, word[from:i])
+			from = i
 		}
 		before = r
 	}

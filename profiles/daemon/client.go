@@ -45,7 +45,8 @@ func (c Client) Status(ctx context.Context) (*Status, error) {
 
 // Fault injects a fault or repairs one. With wait, it returns only when the fault is over.
 func (c Client) Fault(ctx context.Context, f faults.Fault, wait bool) (*profiles.Effect, error) {
-	path, effect := "fault", new(profiles.Effect)
+	path := "fault"
+	effect := new(profiles.Effect)
 	if wait {
 		path += "?wait"
 	}

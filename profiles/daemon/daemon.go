@@ -68,7 +68,8 @@ type Status struct {
 
 // InEnglish returns the status with plain texts, which are strings in JSON.
 func (s Status) InEnglish() Status {
-	s.Problem, s.Faults = i18n.Plain(s.Problem.Text), slices.Clone(s.Faults)
+	s.Problem = i18n.Plain(s.Problem.Text)
+	s.Faults = slices.Clone(s.Faults)
 	for i, f := range s.Faults {
 		s.Faults[i] = i18n.Plain(f.Text)
 	}
@@ -298,7 +299,8 @@ func (s *server) handleStatus(w http.ResponseWriter, r *http.Request) {
 	status := Status{Profile: s.profile.Name, System: string(s.profile.System), NameServers: s.cluster.NameServers()}
 	roles, err := s.cluster.Roles(r.Context())
 	if err != nil {
-		roles, status.Problem = &profiles.Roles{}, i18n.Sprintf("The roles of the nodes are not known: %v", err)
+		roles = &profiles.Roles{}
+		status.Problem = i18n.Sprintf("The roles of the nodes are not known: %v", err)
 	}
 	s.cluster.FetchOffsets(r.Context(), roles)
 	for _, n := range s.cluster.Nodes() {
@@ -342,7 +344,8 @@ func (n *NodeStatus) setReplication(roles *profiles.Roles) {
 			if r.Address != n.Address {
 				continue
 			}
-			n.Epoch, n.InSync = g.Epoch, r.InSync
+			n.Epoch = g.Epoch
+			n.InSync = r.InSync
 			if lag := end - r.Offset; end >= 0 && r.Offset >= 0 {
 				n.Lag = &lag
 			}

@@ -16,7 +16,9 @@ func Spawn(argv []string, log *os.File) (*exec.Cmd, error) {
 	start := func(attr *syscall.SysProcAttr) (*exec.Cmd, error) {
 		attr.Setsid = true
 		cmd := exec.Command(argv[0], argv[1:]...)
-		cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, attr
+		cmd.Stdout = log
+		cmd.Stderr = log
+		cmd.SysProcAttr = attr
 		return cmd, cmd.Start()
 	}
 	if attr := userNamespace(); attr != nil {

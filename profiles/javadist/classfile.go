@@ -78,7 +78,8 @@ func parseClass(data []byte) (*javaClass, error) {
 		case tagString:
 			c.literals = append(c.literals, r.text(r.ref(at, tagString, 0)))
 		case tagMethodRef:
-			class, signature := r.ref(at, tagMethodRef, 0), r.ref(at, tagMethodRef, 1)
+			class := r.ref(at, tagMethodRef, 0)
+			signature := r.ref(at, tagMethodRef, 1)
 			if r.text(r.ref(signature, tagNameAndType, 0)) == "<init>" {
 				c.instantiates = append(c.instantiates, r.text(r.ref(class, tagClass, 0)))
 			}

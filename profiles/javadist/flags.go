@@ -36,7 +36,9 @@ func (d *Distribution) Flags(role string) []string {
 		gcLog8 = "-verbose:gc -Xloggc:rmq_srv_gc_%p_%t.log -XX:+PrintGCDetails -XX:+PrintGCDateStamps " +
 			"-XX:+UseGCLogFileRotation -XX:NumberOfGCLogFiles=5 -XX:GCLogFileSize=30m"
 	)
-	broker, java8, lenient := role == "broker", d.Major == 8, !Before(d.Version, "5.3.2")
+	broker := role == "broker"
+	java8 := d.Major == 8
+	lenient := !Before(d.Version, "5.3.2")
 	var all []string
 	for _, f := range []struct {
 		used  bool

@@ -29,7 +29,8 @@ func WriteScript(t *testing.T, path, text string) {
 // FakeMachine gives the test its own PATH and cache, with a fake java.
 func FakeMachine(t *testing.T) (bin, cache string) {
 	t.Helper()
-	bin, cache = t.TempDir(), t.TempDir()
+	bin = t.TempDir()
+	cache = t.TempDir()
 	t.Setenv("PATH", bin+":/usr/bin:/bin")
 	t.Setenv("XDG_CACHE_HOME", cache)
 	t.Setenv("HOME", cache)
@@ -115,7 +116,8 @@ grep -q '<artifactId>rocketmq-namesrv</artifactId>' "$4" && grep -q '<version>5.
 
 func TestFetchProduct(t *testing.T) {
 	bin, cache := FakeMachine(t)
-	p, notices := Product{Name: "Kafka", Version: "4.4.0", MinJava: 21, Artifacts: []string{"g:a:1"}}, 0
+	p := Product{Name: "Kafka", Version: "4.4.0", MinJava: 21, Artifacts: []string{"g:a:1"}}
+	notices := 0
 	fetch := func() (*Distribution, error) {
 		return p.Fetch(t.Context(), func(m i18n.Message) { notices += strings.Count(m.Text, "fetching") })
 	}

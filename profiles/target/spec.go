@@ -154,7 +154,8 @@ func (j *JavaSettings) SetVersion(s string) error {
 	if !versionPattern.MatchString(s) {
 		return i18n.Errorf("%q is not a version such as 5.3.3", s)
 	}
-	j.Version, j.VersionRequired = s, true
+	j.Version = s
+	j.VersionRequired = true
 	return nil
 }
 

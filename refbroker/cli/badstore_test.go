@@ -42,8 +42,11 @@ maxIndexNum=1000
 func writeStore(t *testing.T, root string) {
 	t.Helper()
 	cfg := broker.DefaultConfig().Storage
-	cfg.StorePathRootDir, cfg.MappedFileSizeCommitLog, cfg.MappedFileSizeConsumeQueue = root, 16384, 1000
-	cfg.MaxHashSlotNum, cfg.MaxIndexNum = 100, 1000
+	cfg.StorePathRootDir = root
+	cfg.MappedFileSizeCommitLog = 16384
+	cfg.MappedFileSizeConsumeQueue = 1000
+	cfg.MaxHashSlotNum = 100
+	cfg.MaxIndexNum = 1000
 	host := netip.MustParseAddrPort("127.0.0.1:10911")
 	s, err := store.Open(cfg, store.Options{Host: host, Log: slog.New(slog.DiscardHandler)})
 	if err == nil {
@@ -301,7 +304,8 @@ func (b *badStore) run(as *syscall.Credential) (int, string) {
 		b.t.Fatal(err)
 	}
 	b.t.Cleanup(func() { os.RemoveAll(dir) })
-	file, program := filepath.Join(dir, "broker.conf"), os.Args[0]
+	file := filepath.Join(dir, "broker.conf")
+	program := os.Args[0]
 	conf := "storePathRootDir=" + b.root + "\n" + b.conf
 	if err := os.WriteFile(file, []byte(conf), 0o644); err != nil {
 		b.t.Fatal(err)

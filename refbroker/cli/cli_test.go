@@ -177,7 +177,8 @@ func TestNodeStartErrors(t *testing.T) {
 	store := "storePathRootDir=" + t.TempDir()
 	holder := startNode(t, "broker", "-c", brokerConf(t, store))
 	t.Cleanup(func() { holder.stop() })
-	unreadable, file := t.TempDir(), write(t, "file")
+	unreadable := t.TempDir()
+	file := write(t, "file")
 	for _, tc := range []struct {
 		name string
 		args []string
@@ -288,7 +289,8 @@ func TestSharedTLSSettings(t *testing.T) {
 		"tls.server.keyPath=k", "tls.server.keyPassword=123456", "tls.server.certPath=c", "tls.server.authClient=false", "tls.server.trustCertPath=t",
 		"tls.client.keyPath=k", "tls.client.keyPassword=123456", "tls.client.certPath=c", "tls.client.authServer=false", "tls.client.trustCertPath=t",
 		"tls.server.mode=forced"))
-	got, said := remoting.DefaultTLSSettings(), &log{}
+	got := remoting.DefaultTLSSettings()
+	said := &log{}
 	err := loadTLS(slog.New(slog.NewTextHandler(said, nil)), own, &got)
 	if err != nil || got.SelfSigned || got.ClientAuth != "require" || got.KeyPassword != "123456" || got.ClientKeyPassword != "123456" {
 		t.Errorf("%v, %+v", err, got)

@@ -72,7 +72,9 @@ func TestContainer(t *testing.T) {
 func TestMastersOfContainer(t *testing.T) {
 	t.Parallel()
 	cfg := defaultContainerConfig()
-	cfg.NamesrvAddr, cfg.BindAddress, cfg.ListenPort = "", "127.0.0.1", 0
+	cfg.NamesrvAddr = ""
+	cfg.BindAddress = "127.0.0.1"
+	cfg.ListenPort = 0
 	c, err := startContainer(t.Context(), cfg, nil, "", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

@@ -32,7 +32,8 @@ func namesrvCommand() *cobra.Command {
 }
 
 func (f *nodeFlags) runNamesrv(cmd *cobra.Command, log *slog.Logger) (err error) {
-	cfg, control := namesrv.DefaultConfig(), controller.DefaultConfig()
+	cfg := namesrv.DefaultConfig()
+	control := controller.DefaultConfig()
 	if cfg.File, err = f.load(log, &cfg, &control); err != nil {
 		return err
 	}

@@ -87,13 +87,15 @@ func (f *proxyFlags) runProxy(cmd *cobra.Command, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	stop, name := func() error { return nil }, ""
+	stop := func() error { return nil }
+	name := ""
 	if strings.EqualFold(cfg.Mode, proxy.Local) {
 		b, err := f.startLocalBroker(cmd, &cfg, log)
 		if err != nil {
 			return err
 		}
-		stop, name = b.Close, b.Name()
+		stop = b.Close
+		name = b.Name()
 	}
 	p, err := proxy.New(cfg, name, log)
 	if err != nil {
@@ -138,7 +140,8 @@ func (f *proxyFlags) startLocalBroker(cmd *cobra.Command, cfg *proxy.Config, pro
 	if err != nil {
 		return nil, err
 	}
-	cfg.NamesrvAddr, cfg.ClusterName = own.NamesrvAddr, own.BrokerClusterName
+	cfg.NamesrvAddr = own.NamesrvAddr
+	cfg.ClusterName = own.BrokerClusterName
 	if own.ByAddressServer {
 		cfg.NamesrvDomain, cfg.NamesrvPage = own.ListedAt()
 	}
@@ -151,7 +154,8 @@ func (f *proxyFlags) startLocalBroker(cmd *cobra.Command, cfg *proxy.Config, pro
 	if err != nil {
 		return nil, err
 	}
-	cfg.Users, cfg.ResolveLocal = b.User, b.ResolveOwn
+	cfg.Users = b.User
+	cfg.ResolveLocal = b.ResolveOwn
 	if err := f.announce(cmd, brokerBootLine(&own, b.Addr()), log, proxyLog); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
@@ -188,10 +192,12 @@ func (f *proxyFlags) config(log *slog.Logger) (proxy.Config, error) {
 		}
 		conf.Warn(log, conf.Apply(file, &cfg))
 	}
-	cfg.NamesrvAddr, cfg.Mode = cmp.Or(f.namesrvAddr, cfg.NamesrvAddr), cmp.Or(f.mode, cfg.Mode)
+	cfg.NamesrvAddr = cmp.Or(f.namesrvAddr, cfg.NamesrvAddr)
+	cfg.Mode = cmp.Or(f.mode, cfg.Mode)
 	cfg.BrokerConfigPath = cmp.Or(f.brokerConfigPath, cfg.BrokerConfigPath)
 	if cfg.TLSKeyPath == "" && cfg.TLSCertPath == "" {
-		cfg.TLSKeyPath, cfg.TLSCertPath = installedFile("tls/rocketmq.key"), installedFile("tls/rocketmq.crt")
+		cfg.TLSKeyPath = installedFile("tls/rocketmq.key")
+		cfg.TLSCertPath = installedFile("tls/rocketmq.crt")
 	}
 	return cfg, nil
 }

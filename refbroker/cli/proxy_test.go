@@ -91,7 +91,8 @@ func TestLocalProxyBehindPortMapping(t *testing.T) {
 	mapped := proxytest.NewForwarder(t)
 	mapped.ForwardTo(proxyAddr.FindStringSubmatch(n.ready)[1])
 	client, _ := proxytest.Dial(t, mapped.Addr(), "c")
-	topic, outer := &v2.Resource{Name: "broker-a"}, proxytest.Endpoints(mapped.Addr())
+	topic := &v2.Resource{Name: "broker-a"}
+	outer := proxytest.Endpoints(mapped.Addr())
 	route, err := client.QueryRoute(t.Context(), &v2.QueryRouteRequest{Topic: topic, Endpoints: outer})
 	if err != nil || len(route.GetMessageQueues()) == 0 || !proto.Equal(route.GetMessageQueues()[0].GetBroker().GetEndpoints(), outer) {
 		t.Fatalf("route: %v, %v; want %v", route, err, outer)

@@ -48,7 +48,8 @@ func serveReadiness(running context.Context, addr string, log *slog.Logger) (*re
 		}
 		fmt.Fprintln(w, "ready") //nolint:errcheck // the client has gone
 	})
-	s.Handler, s.ReadTimeout = mux, readyTimeout
+	s.Handler = mux
+	s.ReadTimeout = readyTimeout
 	go func() {
 		if err := s.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			log.Error("the readiness endpoint has failed", "err", err)

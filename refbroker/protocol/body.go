@@ -15,7 +15,8 @@ type DataVersion struct {
 
 // Next advances v after a change at now (ms since 1970). stateVersion is the broker's state machine version.
 func (v *DataVersion) Next(stateVersion, now int64) {
-	v.StateVersion, v.Timestamp = stateVersion, now
+	v.StateVersion = stateVersion
+	v.Timestamp = now
 	v.Counter++
 }
 

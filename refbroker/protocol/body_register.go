@@ -179,8 +179,11 @@ func parseTopicText(text string, left *fastjson.Budget) (TopicConfig, error) {
 		}
 		numbers[i] = int32(n)
 	}
-	c.TopicName, c.TopicFilterType = parts[0], parts[4]
-	c.ReadQueueNums, c.WriteQueueNums, c.Perm = numbers[0], numbers[1], numbers[2]
+	c.TopicName = parts[0]
+	c.TopicFilterType = parts[4]
+	c.ReadQueueNums = numbers[0]
+	c.WriteQueueNums = numbers[1]
+	c.Perm = numbers[2]
 	if len(parts) == topicTextParts {
 		attributes := map[string]string{}
 		if fastjson.Unmarshal([]byte(parts[5]), &attributes, left) == nil && attributes != nil {

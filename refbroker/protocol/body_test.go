@@ -130,7 +130,8 @@ func TestDataVersion(t *testing.T) {
 
 func sampleRegistration() *RegisterBrokerBody {
 	topic := NewTopicConfig("T")
-	topic.Perm, topic.Attributes = PermRead, map[string]string{"message.type": "FIFO"}
+	topic.Perm = PermRead
+	topic.Attributes = map[string]string{"message.type": "FIFO"}
 	return &RegisterBrokerBody{
 		FilterServerList: []string{"f:1"},
 		TopicConfigs: TopicConfigTable{
@@ -172,7 +173,10 @@ func TestTopicText(t *testing.T) {
 	t.Parallel()
 	got, err := parseTopicText(`T 8 4 6 MULTI_TAG {"a": "b c"}`, nil)
 	want := NewTopicConfig("T")
-	want.ReadQueueNums, want.WriteQueueNums, want.TopicFilterType, want.Attributes = 8, 4, MultiTag, map[string]string{"a": "b c"}
+	want.ReadQueueNums = 8
+	want.WriteQueueNums = 4
+	want.TopicFilterType = MultiTag
+	want.Attributes = map[string]string{"a": "b c"}
 	if diff := cmp.Diff(want, got); diff != "" || err != nil {
 		t.Error(diff, err)
 	}
@@ -224,7 +228,8 @@ func TestRecordProperties(t *testing.T) {
 		for _, topic := range []string{"T", strings.Repeat("t", 200)} {
 			for _, properties := range []string{"", "a\x01b\x02"} {
 				m := Message{Topic: topic, Body: []byte("body"), Properties: properties}
-				m.BornHost, m.StoreHost = netip.MustParseAddrPort(host), netip.MustParseAddrPort(host)
+				m.BornHost = netip.MustParseAddrPort(host)
+				m.StoreHost = netip.MustParseAddrPort(host)
 				record := AppendMessage(nil, &m)
 				got, err := RecordProperties(record)
 				if err != nil || got != properties {

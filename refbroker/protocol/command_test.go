@@ -104,7 +104,8 @@ func TestBadFramesAreRejected(t *testing.T) {
 			return h
 		}),
 		"binary key too long": binaryHeader(func(h []byte) []byte {
-			h[22], h[23] = 0x7f, 0xff
+			h[22] = 0x7f
+			h[23] = 0xff
 			return h
 		}),
 		"binary value too long": binaryHeader(func(h []byte) []byte {
@@ -304,7 +305,8 @@ func TestCommandRoundTrip(t *testing.T) {
 			Body: rapid.SliceOf(rapid.Byte()).Draw(t, "body"),
 		}
 		for range rapid.IntRange(0, 5).Draw(t, "fields") {
-			key, value := rapid.StringN(1, -1, -1).Draw(t, "key"), rapid.StringN(1, -1, -1).Draw(t, "value")
+			key := rapid.StringN(1, -1, -1).Draw(t, "key")
+			value := rapid.StringN(1, -1, -1).Draw(t, "value")
 			c.Fields = append(c.Fields, Field{key, value})
 		}
 		frame, err := AppendCommand(nil, &c, MaxFrame)

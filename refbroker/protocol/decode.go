@@ -39,7 +39,8 @@ func DecodeCommand(frame []byte, c *Command) error {
 		return fmt.Errorf("%w: %d bytes", ErrBadFrame, len(frame))
 	}
 	mark := binary.BigEndian.Uint32(frame)
-	header, frame := int(mark&maxHeaderLen), frame[4:]
+	header := int(mark & maxHeaderLen)
+	frame = frame[4:]
 	if header > len(frame) {
 		return fmt.Errorf("%w: header of %d bytes in %d", ErrBadFrame, header, len(frame))
 	}

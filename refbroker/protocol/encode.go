@@ -119,14 +119,16 @@ func appendFields(dst []byte, c *Command) []byte {
 		return dst
 	}
 	e := encoders.Get().(*FieldEncoder)
-	e.buf, e.encoding = dst, c.Encoding
+	e.buf = dst
+	e.encoding = c.Encoding
 	for _, f := range c.Fields {
 		e.field(f)
 	}
 	if c.Header != nil {
 		c.Header.AppendTo(e)
 	}
-	dst, e.buf = e.buf, nil
+	dst = e.buf
+	e.buf = nil
 	encoders.Put(e)
 	return dst
 }

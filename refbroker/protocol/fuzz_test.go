@@ -76,7 +76,9 @@ func FuzzDecodeMessage(f *testing.F) {
 		}
 	}
 	m := sampleMessage()
-	m.BornHost, m.StoreHost, m.Version = v6, v6, 2
+	m.BornHost = v6
+	m.StoreHost = v6
+	m.Version = 2
 	f.Add(AppendMessageCRC(nil, &m))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var m, again Message
@@ -96,8 +98,11 @@ func FuzzDecodeMessage(f *testing.F) {
 		}
 		// Checksum and address bits follow body and hosts, and an IPv4 address
 		// written as IPv6 becomes one.
-		m.BodyCRC, m.StoreSize, m.SysFlag = again.BodyCRC, again.StoreSize, hostFlags(m.SysFlag, m.BornHost, m.StoreHost)
-		m.BornHost, m.StoreHost = unmapped(m.BornHost), unmapped(m.StoreHost)
+		m.BodyCRC = again.BodyCRC
+		m.StoreSize = again.StoreSize
+		m.SysFlag = hostFlags(m.SysFlag, m.BornHost, m.StoreHost)
+		m.BornHost = unmapped(m.BornHost)
+		m.StoreHost = unmapped(m.StoreHost)
 		if m.Version == 1 && again.Version == 2 {
 			t.Fatal("V1 became V2")
 		}
@@ -196,7 +201,8 @@ func FuzzBodies(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, which uint8, body []byte) {
 		kind := kinds[int(which)%len(kinds)]
-		first, second := reflect.New(kind), reflect.New(kind)
+		first := reflect.New(kind)
+		second := reflect.New(kind)
 		if Unmarshal(body, first.Interface()) != nil {
 			return
 		}

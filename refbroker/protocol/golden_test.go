@@ -173,7 +173,8 @@ func TestGoldenHeaders(t *testing.T) {
 		err := h.Decode(c.Fields)
 		var write Header = h
 		if s, ok := h.(*SendMessageRequestHeader); ok && (g.Request == CodeSendMessage || g.Request == CodeSendReplyMessage) {
-			write, err = s.V1(), s.DecodeOf(g.Request, c.Fields)
+			write = s.V1()
+			err = s.DecodeOf(g.Request, c.Fields)
 		}
 		if err != nil {
 			t.Errorf("%s: %v", g.name(), err)
@@ -209,7 +210,9 @@ func canonical(fields Fields) map[string]string {
 // and finds the same bytes when they are written; likewise the batches sent.
 func TestGoldenMessages(t *testing.T) {
 	t.Parallel()
-	messages, batches, sealed := 0, 0, 0
+	messages := 0
+	batches := 0
+	sealed := 0
 	for _, g := range goldens(t) {
 		c := g.command(t)
 		if c.Body == nil {
@@ -341,7 +344,8 @@ func TestGoldenBodies(t *testing.T) {
 
 func checkBody(t *testing.T, g *golden, body []byte, kind reflect.Type) {
 	t.Helper()
-	first, second := reflect.New(kind), reflect.New(kind)
+	first := reflect.New(kind)
+	second := reflect.New(kind)
 	if err := Unmarshal(body, first.Interface()); err != nil {
 		t.Errorf("%s: %v in %s", g.name(), err, body)
 		return
@@ -356,7 +360,8 @@ func checkBody(t *testing.T, g *golden, body []byte, kind reflect.Type) {
 	if unquoted := MarshalUnquoted(first.Interface()); !sameTree(t, again, unquoted) {
 		t.Errorf("%s: without quotes it says something else: %s", g.name(), unquoted)
 	}
-	want, got := tree(t, body), tree(t, again)
+	want := tree(t, body)
+	got := tree(t, again)
 	if diff := cmp.Diff(want, got, ignoreDerived, cmpopts.SortSlices(lessTree)); diff != "" {
 		t.Errorf("%s: %s", g.name(), diff)
 	}
@@ -424,7 +429,8 @@ func checkRegistration(t *testing.T, g *golden, c *Command) {
 		forgotten := cmpopts.IgnoreFields(TopicConfig{}, "Order", "TopicSysFlag")
 		mapping := cmpopts.IgnoreFields(TopicConfigTable{}, "MappingDataVersion")
 		if !compressed {
-			forgotten, mapping = cmp.Options{}, cmp.Options{}
+			forgotten = cmp.Options{}
+			mapping = cmp.Options{}
 		}
 		if diff := cmp.Diff(b, again, forgotten, mapping, cmpopts.EquateEmpty()); diff != "" {
 			t.Errorf("%s, compressed %v: %s", g.name(), compressed, diff)

@@ -115,7 +115,8 @@ func (d *headerDecoder) parseInt(f *Field, size int) int64 {
 		return n
 	}
 	if d.badKey == "" {
-		d.badKey, d.badText = f.Key, f.Value
+		d.badKey = f.Key
+		d.badText = f.Value
 	}
 	return 0
 }

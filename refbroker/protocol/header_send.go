@@ -122,7 +122,8 @@ func (h *SendMessageRequestHeader) set(fields Fields, letters bool, d *headerDec
 		case "k", "unitMode":
 			h.UnitMode = isTrue(f.Value)
 		case "l", "maxReconsumeTimes":
-			h.MaxReconsumeTimes, h.HasMaxReconsumeTimes = d.int32(f), true
+			h.MaxReconsumeTimes = d.int32(f)
+			h.HasMaxReconsumeTimes = true
 		case "m", "batch":
 			h.Batch = isTrue(f.Value)
 		case "n", "bname":
@@ -291,7 +292,10 @@ type TemplateSend struct {
 func (s *TemplateSend) AppendTo(e *FieldEncoder) {
 	if e.encoding != Binary {
 		h := s.header
-		h.QueueID, h.SysFlag, h.BornTimestamp, h.Properties = s.QueueID, s.SysFlag, s.BornTimestamp, s.Properties
+		h.QueueID = s.QueueID
+		h.SysFlag = s.SysFlag
+		h.BornTimestamp = s.BornTimestamp
+		h.Properties = s.Properties
 		h.AppendTo(e)
 		return
 	}

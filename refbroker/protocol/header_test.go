@@ -60,7 +60,9 @@ func TestTypedHeadersRoundTrip(t *testing.T) {
 		Header
 		Decode(Fields) error
 	}
-	send, pull, pop := fullSend, fullPull, fullPop
+	send := fullSend
+	pull := fullPull
+	pop := fullPop
 	tests := []struct {
 		name         string
 		write        Header
@@ -95,8 +97,11 @@ func TestTypedHeadersRoundTrip(t *testing.T) {
 func TestSendForms(t *testing.T) {
 	t.Parallel()
 	other := fullSend
-	other.Topic, other.ProducerGroup, other.Batch = "other", "other", false
-	v1, v2 := throughWire(t, fullSend.V1(), JSON), throughWire(t, &fullSend, JSON)
+	other.Topic = "other"
+	other.ProducerGroup = "other"
+	other.Batch = false
+	v1 := throughWire(t, fullSend.V1(), JSON)
+	v2 := throughWire(t, &fullSend, JSON)
 	for _, tt := range []struct {
 		code   RequestCode
 		fields Fields
@@ -116,7 +121,9 @@ func TestSendForms(t *testing.T) {
 func TestSendWithoutTemplate(t *testing.T) {
 	t.Parallel()
 	want := fullSend
-	want.ProducerGroup, want.DefaultTopic, want.DefaultTopicQueueNums = "", "", 0
+	want.ProducerGroup = ""
+	want.DefaultTopic = ""
+	want.DefaultTopicQueueNums = 0
 	fields := slices.DeleteFunc(throughWire(t, &want, Binary), func(f Field) bool { return f.Key == "d" })
 	var got SendMessageRequestHeader
 	if err := got.Decode(fields); err != nil || got != want {
@@ -271,7 +278,8 @@ func TestDecodeHeader(t *testing.T) {
 func TestSendTemplate(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		text, number := rapid.String(), rapid.Int32()
+		text := rapid.String()
+		number := rapid.Int32()
 		draw := func(name string) string { return text.Draw(t, name) }
 		h := SendMessageRequestHeader{
 			ProducerGroup: draw("group"), Topic: draw("topic"), DefaultTopic: draw("default topic"), BrokerName: draw("broker"),
@@ -286,7 +294,8 @@ func TestSendTemplate(t *testing.T) {
 			h.BornTimestamp, h.Properties = rapid.Int64().Draw(t, "born"), draw("properties")
 			for _, encoding := range []Encoding{JSON, Binary} {
 				c := Command{Code: CodeSendMessageV2, Version: Version, Opaque: opaque, Encoding: encoding, Header: &h}
-				c.Remark, c.Body = `,"opaque":1`, []byte(`,"opaque":2`)
+				c.Remark = `,"opaque":1`
+				c.Body = []byte(`,"opaque":2`)
 				if encoding == JSON {
 					c.Opaque = opaque&(WideOpaque-1) | WideOpaque
 				}

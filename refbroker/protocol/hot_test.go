@@ -14,7 +14,9 @@ func hotPath() map[string]*Command {
 	var messages []byte
 	for range 32 {
 		m := sampleMessage()
-		m.Topic, m.Body, m.Properties = "flashsale", body, send.Properties
+		m.Topic = "flashsale"
+		m.Body = body
+		m.Properties = send.Properties
 		messages = AppendMessage(messages, &m)
 	}
 	return map[string]*Command{
@@ -69,7 +71,8 @@ func TestHotPathDoesNotAllocate(t *testing.T) {
 		head := testing.AllocsPerRun(200, func() { buf, _ = AppendHead(buf[:0], c, len(c.Body), MaxFrame) })
 		frame, _ := AppendCommand(nil, c, MaxFrame)
 		work := make([]byte, len(frame))
-		back, headers := Command{Fields: make(Fields, 0, 32)}, new(hotHeaders)
+		back := Command{Fields: make(Fields, 0, 32)}
+		headers := new(hotHeaders)
 		var m Message
 		decode := testing.AllocsPerRun(200, func() {
 			copy(work, frame) // escapes are undone in place
@@ -139,7 +142,8 @@ func BenchmarkDecode(b *testing.B) {
 		b.Run(strings.ReplaceAll(name, " ", "-"), func(b *testing.B) {
 			frame, _ := AppendCommand(nil, c, MaxFrame)
 			work := make([]byte, len(frame))
-			back, headers := new(Command), new(hotHeaders)
+			back := new(Command)
+			headers := new(hotHeaders)
 			b.SetBytes(int64(len(frame)))
 			b.ReportAllocs()
 			for b.Loop() {
@@ -184,7 +188,8 @@ func BenchmarkDecodeCaptured(b *testing.B) {
 		}
 		b.Run(code.Name(), func(b *testing.B) {
 			var work []byte
-			back, headers := new(Command), new(hotHeaders)
+			back := new(Command)
+			headers := new(hotHeaders)
 			for i := 0; b.Loop(); i++ {
 				work = append(work[:0], frames[i%len(frames)]...)
 				if DecodeCommand(work, back) != nil || decodeTyped(back, headers) != nil {

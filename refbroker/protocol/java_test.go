@@ -123,7 +123,8 @@ var notCompressed = cmpopts.IgnoreMapEntries(func(name string, _ any) bool {
 func TestJavaReadsWhatWeWrite(t *testing.T) {
 	t.Parallel()
 	o := &oracle{t: t, peer: profilestest.JavaPeer(t), dir: t.TempDir()}
-	frames, pairs := map[string]any{}, map[string]string{}
+	frames := map[string]any{}
+	pairs := map[string]string{}
 	for _, g := range protocol.Goldens(t) {
 		c := g.Command(t)
 		for _, encoding := range []protocol.Encoding{protocol.JSON, protocol.Binary} {

@@ -162,18 +162,45 @@ func TestCasts(t *testing.T) {
 		in   string
 		want func(*all)
 	}{
-		{`{"text":5,"int":"5","long":"-6","float":"0.5","truth":"false"}`, func(a *all) { a.Text, a.Int, a.Long, a.Float, a.Truth = "5", 5, -6, 0.5, false }},
-		{`{"text":true,"int":true,"long":"1,000","float":3,"truth":0}`, func(a *all) { a.Text, a.Int, a.Long, a.Float, a.Truth = "true", 1, 1000, 3, false }},
-		{`{"text":{"a":[1]},"int":5.7,"long":1e3,"truth":"0"}`, func(a *all) { a.Text, a.Int, a.Long, a.Truth = `{"a":[1]}`, 5, 1000, false }},
+		{`{"text":5,"int":"5","long":"-6","float":"0.5","truth":"false"}`, func(a *all) {
+			a.Text = "5"
+			a.Int = 5
+			a.Long = -6
+			a.Float = 0.5
+			a.Truth = false
+		}},
+		{`{"text":true,"int":true,"long":"1,000","float":3,"truth":0}`, func(a *all) {
+			a.Text = "true"
+			a.Int = 1
+			a.Long = 1000
+			a.Float = 3
+			a.Truth = false
+		}},
+		{`{"text":{"a":[1]},"int":5.7,"long":1e3,"truth":"0"}`, func(a *all) {
+			a.Text = `{"a":[1]}`
+			a.Int = 5
+			a.Long = 1000
+			a.Truth = false
+		}},
 		{`{"text":null,"int":null,"long":"","float":"null","truth":"","enum":"","inner":"","table":"","texts":""}`, func(*all) {}},
-		{`{"enum":1,"lang":1}`, func(a *all) { a.Enum, a.Lang = "B", LanguageCPP }},
-		{`{"enum":"b","lang":"PYTHON","LONG":7}`, func(a *all) { a.Enum, a.Lang, a.Long = "B", LanguagePython, 7 }},
+		{`{"enum":1,"lang":1}`, func(a *all) {
+			a.Enum = "B"
+			a.Lang = LanguageCPP
+		}},
+		{`{"enum":"b","lang":"PYTHON","LONG":7}`, func(a *all) {
+			a.Enum = "B"
+			a.Lang = LanguagePython
+			a.Long = 7
+		}},
 		{`{"enum":"C","wide":"8"}`, func(a *all) { a.Long = 8 }},
 		{`{"inner":{"n":"3"},"table":{"a":"4"},"texts":[1,null,"x"]}`, func(a *all) {
-			a.Inner, a.Table, a.Texts = &inner{3}, map[string]int64{"a": 4}, []string{"1", "", "x"}
+			a.Inner = &inner{3}
+			a.Table = map[string]int64{"a": 4}
+			a.Texts = []string{"1", "", "x"}
 		}},
 		{`{"queues":[{"topic":"T","queueId":"2"}],"any":{"n":"3"}}`, func(a *all) {
-			a.Queues, a.Any = []MessageQueue{{Topic: "T", QueueID: 2}}, map[string]any{"n": "3"}
+			a.Queues = []MessageQueue{{Topic: "T", QueueID: 2}}
+			a.Any = map[string]any{"n": "3"}
 		}},
 	}
 	for _, tt := range tests {

@@ -174,7 +174,8 @@ func AppendMessage(dst []byte, m *Message) []byte {
 	if m.CheckSize() != nil {
 		return dst
 	}
-	sysFlag, version := hostFlags(m.SysFlag, m.BornHost, m.StoreHost), m.encodedVersion()
+	sysFlag := hostFlags(m.SysFlag, m.BornHost, m.StoreHost)
+	version := m.encodedVersion()
 	be := binary.BigEndian
 	dst = be.AppendUint32(dst, uint32(m.Size()))
 	dst = be.AppendUint32(dst, magicOf(version))
@@ -329,7 +330,8 @@ func (m *Message) decodeTail(b []byte) error {
 	if !ok || len(properties) > MaxPropertiesLen || len(b) != 0 {
 		return fmt.Errorf("%w: properties do not fit", ErrBadRecord)
 	}
-	m.Topic, m.Properties = UnsafeString(topic), UnsafeString(properties)
+	m.Topic = UnsafeString(topic)
+	m.Properties = UnsafeString(properties)
 	if len(body) > 0 {
 		m.Body = body
 	}
@@ -492,7 +494,8 @@ func PeekPlacement(record []byte) (p Placement, ok bool) {
 	rest := record[body+4+int(be.Uint32(record[body:])):]
 	n, topic := int(rest[0]), rest[1:]
 	if be.Uint32(record[OffMagic:]) == MagicV2 {
-		n, topic = int(be.Uint16(rest)), rest[2:]
+		n = int(be.Uint16(rest))
+		topic = rest[2:]
 	}
 	p.Topic = UnsafeString(topic[:min(n, len(topic))])
 	return p, n <= len(topic)

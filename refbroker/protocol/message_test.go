@@ -38,11 +38,18 @@ func TestMessageRoundTrip(t *testing.T) {
 		{"plain", func(*Message) {}, 1, 1},
 		{"born on IPv6", func(m *Message) { m.BornHost = v6 }, 1, 0x11},
 		{"stored on IPv6", func(m *Message) { m.StoreHost = v6 }, 1, 0x21},
-		{"both IPv6", func(m *Message) { m.BornHost, m.StoreHost = v6, v6 }, 1, 0x31},
+		{"both IPv6", func(m *Message) {
+			m.BornHost = v6
+			m.StoreHost = v6
+		}, 1, 0x31},
 		{"bits without IPv6", func(m *Message) { m.SysFlag |= sysFlagHosts }, 1, 1},
 		{"long topic", func(m *Message) { m.Topic = long }, 2, 1},
 		{"V2 requested", func(m *Message) { m.Version = 2 }, 2, 1},
-		{"nothing in it", func(m *Message) { m.Topic, m.Body, m.Properties = "", nil, "" }, 1, 1},
+		{"nothing in it", func(m *Message) {
+			m.Topic = ""
+			m.Body = nil
+			m.Properties = ""
+		}, 1, 1},
 		{"longest V1 topic", func(m *Message) { m.Topic = long[:127] }, 1, 1},
 		{"longest properties", func(m *Message) { m.Properties = strings.Repeat("p", MaxPropertiesLen) }, 1, 1},
 	}
@@ -56,7 +63,10 @@ func TestMessageRoundTrip(t *testing.T) {
 				t.Fatalf("%d bytes, Size says %d", len(b), m.Size())
 			}
 			want := m
-			want.Version, want.SysFlag, want.StoreSize, want.BodyCRC = tt.version, tt.sysFlag, int32(len(b)), BodyCRC(m.Body)
+			want.Version = tt.version
+			want.SysFlag = tt.sysFlag
+			want.StoreSize = int32(len(b))
+			want.BodyCRC = BodyCRC(m.Body)
 			var got Message
 			n, err := DecodeMessage(append(b[:len(b):len(b)], "the next"...), &got)
 			if err != nil || n != len(b) || !got.VerifyBody() {
@@ -93,7 +103,9 @@ func TestPatchMessage(t *testing.T) {
 		m.BornHost = born
 		b := AppendMessage(nil, &m)
 		PatchMessage(b, 101, 102, 103)
-		m.QueueOffset, m.PhysicalOffset, m.StoreTimestamp = 101, 102, 103
+		m.QueueOffset = 101
+		m.PhysicalOffset = 102
+		m.StoreTimestamp = 103
 		if !bytes.Equal(b, AppendMessage(nil, &m)) {
 			t.Errorf("born on %v: the patched record differs from one made so", born)
 		}
@@ -109,7 +121,8 @@ func TestBadRecordsAreRejected(t *testing.T) {
 		"empty":      func([]byte) []byte { return nil },
 		"cut by one": func(b []byte) []byte { return b[:len(b)-1] },
 		"size zero": func(b []byte) []byte {
-			b[2], b[3] = 0, 0
+			b[2] = 0
+			b[3] = 0
 			return b
 		},
 		"size negative": func(b []byte) []byte {

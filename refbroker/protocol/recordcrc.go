@@ -24,7 +24,8 @@ const (
 // If m fails CheckSize, or its properties leave no room for the checksum, it appends
 // nothing.
 func AppendMessageCRC(dst []byte, m *Message) []byte {
-	start, properties := len(dst), len(m.Properties)
+	start := len(dst)
+	properties := len(m.Properties)
 	if properties+MessageCRCRoom(m.Properties) > MaxPropertiesLen {
 		return dst
 	}
@@ -110,7 +111,8 @@ func VerifyMessageCRC(record []byte) RecordCRC {
 // hasDamagedCRCName reports whether a record ends like one with a checksum, except for one byte. That cannot be the first byte
 // of the mark, where a record from Java has the end of another property.
 func hasDamagedCRCName(record []byte) bool {
-	tail, wrong := record[len(record)-propCRCLen-len(crcMark):], 0
+	tail := record[len(record)-propCRCLen-len(crcMark):]
+	wrong := 0
 	for i := range len(crcPrefix) {
 		if tail[i] != crcPrefix[i] {
 			wrong++

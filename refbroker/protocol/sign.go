@@ -65,7 +65,8 @@ func (c *Credentials) Sign(cmd Command) Command {
 	w.release()
 	c.secret.signers.Put(w)
 	fields.Set(fieldSignature, string(signature[:]))
-	cmd.Fields, cmd.Header = fields, nil
+	cmd.Fields = fields
+	cmd.Header = nil
 	return cmd
 }
 

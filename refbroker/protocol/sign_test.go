@@ -24,7 +24,9 @@ func sent(t *testing.T, c Command) *Command {
 
 func TestSign(t *testing.T) {
 	t.Parallel()
-	who, right, wrong := &Credentials{AccessKey: "alice", SecretKey: "secret-1", SecurityToken: "t"}, NewSecret("secret-1"), NewSecret("secret-2")
+	who := &Credentials{AccessKey: "alice", SecretKey: "secret-1", SecurityToken: "t"}
+	right := NewSecret("secret-1")
+	wrong := NewSecret("secret-2")
 	h := fullSend
 	for _, encoding := range []Encoding{JSON, Binary} {
 		plain := Command{Code: CodeSendMessageV2, Version: Version, Fields: Fields{{"z", "last"}, {FieldAccessKey, "bob"}, {"empty", ""}}, Header: &h, Body: []byte("body"), Encoding: encoding}
@@ -85,9 +87,11 @@ func TestSignedWithDoesNotAllocate(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector makes pools forget")
 	}
-	h, who := fullSend, &Credentials{AccessKey: "alice", SecretKey: "secret"}
+	h := fullSend
+	who := &Credentials{AccessKey: "alice", SecretKey: "secret"}
 	c := sent(t, who.Sign(Command{Code: CodeSendMessageV2, Version: Version, Header: &h, Body: make([]byte, 1024), Encoding: Binary}))
-	secret, ok := NewSecret("secret"), true
+	secret := NewSecret("secret")
+	ok := true
 	if n := testing.AllocsPerRun(200, func() { ok = ok && c.SignedWith(secret) }); n > 0 || !ok {
 		t.Errorf("%v allocations, signed %t", n, ok)
 	}

@@ -53,7 +53,8 @@ func expect(t *testing.T, responses chan string, want ...string) {
 func TestBatch(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
-	b, responses := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
+	b := g.client.Batch(g.addr, time.Minute)
+	responses := make(chan string, 100)
 	b.Release() // an empty batch
 	for round := range 50 {
 		var bodies []string
@@ -72,7 +73,8 @@ func TestBatch(t *testing.T) {
 func TestFullBatchIsSentWithoutRelease(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
-	b, responses := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
+	b := g.client.Batch(g.addr, time.Minute)
+	responses := make(chan string, 100)
 	large := strings.Repeat("x", maxBatchBytes)
 	batchOf(t, b, responses, "small", large)
 	expect(t, responses, "small", large)
@@ -89,7 +91,8 @@ func TestFullBatchIsSentWithoutRelease(t *testing.T) {
 func TestPartialBatch(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{MaxInFlight: 2}, nil)
-	b, responses := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
+	b := g.client.Batch(g.addr, time.Minute)
+	responses := make(chan string, 100)
 	for range 3 {
 		batchOf(t, b, responses, "a", "b", "c")
 		b.Release()
@@ -108,7 +111,8 @@ func TestPartialBatch(t *testing.T) {
 func TestBatchWithoutConnection(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
-	b, responses := g.client.Batch(g.addr, time.Minute), make(chan string, 100)
+	b := g.client.Batch(g.addr, time.Minute)
+	responses := make(chan string, 100)
 	g.mustEcho("connected")
 	c, err := g.client.Conn(g.addr)
 	if err != nil {
@@ -151,7 +155,9 @@ func TestLateResponses(t *testing.T) {
 		return <-g.later
 	}
 	for range 10 {
-		late, first, second := call("a", time.Millisecond), call("b", time.Minute), call("c", time.Minute)
+		late := call("a", time.Millisecond)
+		first := call("b", time.Minute)
+		second := call("c", time.Minute)
 		expect(t, responses, "a late")
 		for _, r := range []*Request{late, first, second} {
 			echo(r)

@@ -45,7 +45,10 @@ func (t *callTable) add(done Callback, deadline int64, keep bool) (*call, error)
 	t.free = t.free[:len(t.free)-1]
 	s := &t.slots[i]
 	s.opaque = (s.opaque + 1<<16) & math.MaxInt32
-	s.done, s.deadline, s.keep, s.used = done, deadline, keep, true
+	s.done = done
+	s.deadline = deadline
+	s.keep = keep
+	s.used = true
 	if t.inFlight == 0 || deadline < t.earliest {
 		t.earliest = deadline
 	}
@@ -72,7 +75,8 @@ func (t *callTable) take(opaque int32) (call, bool) {
 		return call{}, false
 	}
 	s := t.slots[i]
-	t.slots[i].used, t.slots[i].done = false, nil
+	t.slots[i].used = false
+	t.slots[i].done = nil
 	t.free = append(t.free, uint16(i))
 	t.inFlight--
 	return s, true
@@ -188,7 +192,8 @@ func outgoingRequest(cmd *protocol.Command, flag int32) protocol.Command {
 	out := *cmd
 	out.Flag = flag
 	if out.Version == 0 {
-		out.Language, out.Version = language, protocol.Version
+		out.Language = language
+		out.Version = protocol.Version
 	}
 	return out
 }

@@ -197,7 +197,10 @@ func (cl *Client) startConn(addr string, onDial func(error)) (*Conn, error) {
 	c := newConn(cl.opts.Log, cl.routes, connLimits{
 		frame: cl.opts.frame, idle: cl.opts.Idle, pending: clientPending, inFlight: cl.opts.MaxInFlight, budget: cl.opts.Budget,
 	})
-	c.encoding, c.target, c.signer, c.shortCall = &cl.opts.Encoding, addr, cl.opts.Credentials, cl.shortCall
+	c.encoding = &cl.opts.Encoding
+	c.target = addr
+	c.signer = cl.opts.Credentials
+	c.shortCall = cl.shortCall
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	if cl.closed {
@@ -274,7 +277,8 @@ func (cl *Client) sweepLoop() {
 // sweep times out calls and closes idle connections. It returns the time that must pass before the next sweep, and
 // the time after which one is needed.
 func (cl *Client) sweep(t time.Time) (pause, next time.Duration) {
-	all, now := cl.openConns(), clockTime(t)
+	all := cl.openConns()
+	now := clockTime(t)
 	next = maxClientTick
 	if cl.opts.Idle > 0 {
 		next = min(next, cl.opts.Idle/8)
@@ -334,7 +338,8 @@ func (cl *Client) Batch(addr string, timeout time.Duration) *Batch {
 // Release. If Go returns an error, done is never called.
 func (b *Batch) Go(cmd *protocol.Command, done Callback) error {
 	c := outgoingRequest(signCommand(cmd, b.client.opts.Credentials, &b.client.opts.Encoding), 0)
-	c.Encoding, c.Opaque = b.client.opts.Encoding, b.opaqueBits
+	c.Encoding = b.client.opts.Encoding
+	c.Opaque = b.opaqueBits
 	frames, err := protocol.AppendCommand(b.frames, &c, b.client.opts.frame)
 	if err != nil {
 		return err
@@ -357,7 +362,8 @@ func (b *Batch) Release() {
 		b.calls[i].done(nil, err)
 	}
 	clear(b.calls)
-	b.calls, b.frames = b.calls[:0], b.frames[:0]
+	b.calls = b.calls[:0]
+	b.frames = b.frames[:0]
 }
 
 // send returns how many of the collected requests it has sent, and the error for the rest.
@@ -389,7 +395,8 @@ func (c *Conn) startBatch(b *Batch) (int, error) {
 		c.mu.Unlock()
 		return 0, err
 	}
-	deadline, end := c.deadline(b.timeout), 0
+	deadline := c.deadline(b.timeout)
+	end := 0
 	for i := range b.calls {
 		s, err := c.calls.add(b.calls[i].done, deadline, false)
 		if err != nil {

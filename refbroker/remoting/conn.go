@@ -88,18 +88,21 @@ var (
 func newConn(log *slog.Logger, routes *routes, l connLimits) *Conn {
 	c := &Conn{log: log, routes: routes, limits: l, done: make(chan struct{}), resume: make(chan struct{}, 1)}
 	c.output.keep = minKeepBuffer
-	c.frames.limit, c.output.limit = l.frame, l.frame
+	c.frames.limit = l.frame
+	c.output.limit = l.frame
 	c.output.space.L = &c.mu
 	c.output.wake = make(chan struct{}, 1)
 	c.calls.limit = l.inFlight
 	c.waiters.New = newWaiter
 	c.addrs.Store(&connAddrs{})
 	c.lastActive = clockTime(time.Now())
-	c.frames.beforeRead, c.frames.afterRead = c.beforeRead, c.afterRead
+	c.frames.beforeRead = c.beforeRead
+	c.frames.afterRead = c.afterRead
 	c.mu.Lock() // an eviction must not run before c.account is set
 	defer c.mu.Unlock()
 	c.account = l.budget.Open(connCost, func() { c.closeWithError(budget.ErrEvicted) })
-	c.frames.account, c.frames.reserve = c.account, c.reserveFrame
+	c.frames.account = c.account
+	c.frames.reserve = c.reserveFrame
 	return c
 }
 
@@ -251,7 +254,8 @@ func (c *Conn) handleFrame() error {
 	if err != nil {
 		return err
 	}
-	r.Conn, r.Arrived = c, c.arrived
+	r.Conn = c
+	r.Arrived = c.arrived
 	r.Fields = r.fields
 	if err := protocol.DecodeCommand(r.frame, &r.Command); err != nil {
 		c.release(r.cost)
@@ -363,7 +367,8 @@ func (c *Conn) cleanup() {
 	calls := c.calls.takeAll()
 	parts := c.output.drop()
 	hooks := c.onClose
-	c.onClose, c.cleaned = nil, true
+	c.onClose = nil
+	c.cleaned = true
 	c.accountOutput()
 	err, nc := c.err, c.nc
 	c.mu.Unlock()

@@ -111,7 +111,8 @@ func decryptPBES2(params, data []byte, password string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encrypted key: %w", err)
 	}
-	sum, with := pbkdf2Hashes[derivation.Hash.Algorithm.String()], pbes2Ciphers[scheme.Cipher.Algorithm.String()]
+	sum := pbkdf2Hashes[derivation.Hash.Algorithm.String()]
+	with := pbes2Ciphers[scheme.Cipher.Algorithm.String()]
 	if sum == nil || with.make == nil {
 		return nil, fmt.Errorf("the key is encrypted with the hash %s and the cipher %s, want HMAC with SHA-1 or SHA-2, and AES or 3DES in CBC mode",
 			derivation.Hash.Algorithm, scheme.Cipher.Algorithm)

@@ -68,7 +68,10 @@ func (r *Request) recycle() {
 		clear(r.scratch[:])
 		r.scratchSize = 0
 	}
-	r.Command, r.response, r.Conn, r.Held = protocol.Command{}, protocol.Command{}, nil, false
+	r.Command = protocol.Command{}
+	r.response = protocol.Command{}
+	r.Conn = nil
+	r.Held = false
 	requestPools[r.class].Put(r)
 }
 
@@ -109,7 +112,8 @@ func (f *frameReader) next() (*Request, error) {
 	}
 	f.start += 4
 	r := newRequest(size)
-	r.cost, r.heapSegments = cost, 0
+	r.cost = cost
+	r.heapSegments = 0
 	n := copy(r.frame, f.buf[f.start:f.end])
 	f.start += n
 	if r.frame, err = f.readRest(r.frame, n, size); err != nil {

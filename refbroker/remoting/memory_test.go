@@ -80,7 +80,8 @@ func TestConnectionOverItsShareIsPausedNotClosed(t *testing.T) {
 func TestQueuedRequestsOfOneConnectionAreBounded(t *testing.T) {
 	t.Parallel()
 	const codeBlocks = 1003
-	pool, proceed := NewPool("one", 1, 10*maxQueued), make(chan struct{})
+	pool := NewPool("one", 1, 10*maxQueued)
+	proceed := make(chan struct{})
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.Handle(codeBlocks, func(*Request) { <-proceed }, On(pool)) // one-way, and never replied to
 	})

@@ -141,7 +141,11 @@ func (o *output) addPart(p bodyPart) {
 // drop discards the pending output, and returns the parts that must be freed.
 func (o *output) drop() []bodyPart {
 	parts := o.parts
-	o.buf, o.parts, o.head, o.spare, o.spares = nil, nil, nil, nil, nil
+	o.buf = nil
+	o.parts = nil
+	o.head = nil
+	o.spare = nil
+	o.spares = nil
 	return parts
 }
 
@@ -213,14 +217,16 @@ func (c *Conn) writeDirect() {
 	o := &c.output
 	o.writing = true
 	buf := o.buf
-	o.buf, o.spare = o.spare[:0], nil
+	o.buf = o.spare[:0]
+	o.spare = nil
 	c.mu.Unlock()
 	n, err := c.tryWrite(buf)
 	c.active.Store(true)
 	c.mu.Lock()
 	o.writing = false
 	if n < len(buf) {
-		o.head, o.headWritten = buf, n
+		o.head = buf
+		o.headWritten = n
 		buf = nil
 	}
 	c.recordWritten(int64(n), buf, nil)
@@ -271,13 +277,18 @@ func (c *Conn) flush() {
 // writeOnce writes the output that is pending now. It unlocks c.mu while it writes.
 func (c *Conn) writeOnce() {
 	o := &c.output
-	buf, parts, cut := o.head, []bodyPart(nil), o.headWritten
+	buf := o.head
+	parts := []bodyPart(nil)
+	cut := o.headWritten
 	if len(buf) > 0 {
-		o.head, o.headWritten = nil, 0
+		o.head = nil
+		o.headWritten = 0
 	} else {
 		buf, parts = o.buf, o.parts
-		o.buf, o.parts = o.spare[:0], o.spares[:0]
-		o.spare, o.spares = nil, nil
+		o.buf = o.spare[:0]
+		o.parts = o.spares[:0]
+		o.spare = nil
+		o.spares = nil
 	}
 	c.mu.Unlock()
 	err := c.write(buf[cut:], parts)
@@ -332,7 +343,9 @@ func (c *Conn) recordWritten(n int64, buf []byte, parts []bodyPart) {
 // write writes buf with parts in between.
 func (c *Conn) write(buf []byte, parts []bodyPart) error {
 	o := &c.output
-	v, size, from := o.vectors[:0], 0, 0
+	v := o.vectors[:0]
+	size := 0
+	from := 0
 	for i := range parts {
 		p := &parts[i]
 		v = append(v, buf[from:p.end])
@@ -404,7 +417,9 @@ func (d *directWrite) write(raw syscall.RawConn, buf []byte) (int, error) {
 	if d.call == nil {
 		d.call = d.attempt
 	}
-	d.buf, d.n, d.err = buf, 0, nil
+	d.buf = buf
+	d.n = 0
+	d.err = nil
 	if err := raw.Write(d.call); err != nil {
 		return 0, err
 	}

@@ -89,7 +89,9 @@ func (c *Conn) moveToPoller() bool {
 		c.log.Debug("connection stays with its goroutine", "remote", c.Remote(), "err", err)
 		return false
 	}
-	c.nc, c.polled, c.frames.src = polled, polled, polled
+	c.nc = polled
+	c.polled = polled
+	c.frames.src = polled
 	return true
 }
 

@@ -162,12 +162,14 @@ func (p *poller) runRound(events []unix.EpollEvent) bool {
 	}
 	p.rounds++
 	if !p.watching {
-		p.watching, p.checked = true, p.rounds
+		p.watching = true
+		p.checked = p.rounds
 		p.watchdog.Reset(stallCheck)
 	}
 	for p.head < len(p.queue) {
 		s := p.queue[p.head]
-		p.head, p.current = p.head+1, s
+		p.head = p.head + 1
+		p.current = s
 		p.mu.Unlock()
 		err := s.serve()
 		p.mu.Lock()
@@ -207,7 +209,9 @@ func (p *poller) deliver(s *polledSocket, events uint32) {
 
 func (p *poller) endRound() {
 	clear(p.queue)
-	p.queue, p.head, p.current = p.queue[:0], 0, nil
+	p.queue = p.queue[:0]
+	p.head = 0
+	p.current = nil
 }
 
 // checkStall replaces a goroutine that is blocked in a round. It repeats for as long as there are new rounds.

@@ -108,9 +108,11 @@ func TestPollerSharesRound(t *testing.T) {
 			events <- event
 		}
 	})
-	a, b := g.connect(), g.connect()
+	a := g.connect()
+	b := g.connect()
 	// The test runs the round itself, on a poller without a goroutine or a watchdog.
-	p, round := a.socket.poller, &poller{sockets: map[int32]*polledSocket{}, watching: true}
+	p := a.socket.poller
+	round := &poller{sockets: map[int32]*polledSocket{}, watching: true}
 	var ready []unix.EpollEvent
 	for body, c := range map[string]*peer{"a": a, "b": b} {
 		p.mu.Lock()
@@ -142,14 +144,16 @@ func TestPollerSharesRound(t *testing.T) {
 func TestBlockedHandlerDoesNotStopPoller(t *testing.T) {
 	t.Parallel()
 	for _, blockAt := range []string{"handle slow", "finish slow"} {
-		blocked, resume := make(chan struct{}), make(chan struct{})
+		blocked := make(chan struct{})
+		resume := make(chan struct{})
 		g := startPolled(t, func(event string) {
 			if event == blockAt {
 				close(blocked)
 				<-resume
 			}
 		})
-		slow, other := g.connect(), g.connect()
+		slow := g.connect()
+		other := g.connect()
 		slow.send(codeBatched, "slow", "next")
 		<-blocked
 		for range 3 {
@@ -191,7 +195,8 @@ func TestPolledFrameSizes(t *testing.T) {
 func TestPolledSlowReader(t *testing.T) {
 	t.Parallel()
 	g := startPolled(t, ignoreEvent)
-	slow, other := g.connect(), g.connect()
+	slow := g.connect()
+	other := g.connect()
 	bodies := slices.Repeat([]string{strings.Repeat("x", 1<<10)}, 32<<10)
 	sent := make(chan struct{})
 	go func() {
@@ -221,7 +226,8 @@ func TestPolledSegments(t *testing.T) {
 		segments = append(segments, bytes.Repeat([]byte{byte(i)}, i%3*3000)) // some are empty
 	}
 	p.send(codeLater, "")
-	r, released := <-g.later, make(chan struct{})
+	r := <-g.later
+	released := make(chan struct{})
 	r.ReplySegments(r.Response(), segments, func() { close(released) })
 	p.expect(string(bytes.Join(segments, nil)))
 	<-released
@@ -236,7 +242,10 @@ func TestPolledConnectionEnds(t *testing.T) {
 			p.expect("last")
 			p.expectEnd()
 		},
-		"reset": func(_ polledRig, p *peer) { _, _ = p.SetLinger(0), p.Close() },
+		"reset": func(_ polledRig, p *peer) {
+			_ = p.SetLinger(0)
+			_ = p.Close()
+		},
 		"bad frame": func(_ polledRig, p *peer) {
 			_, _ = p.Write([]byte("\x00\x00\x00\x04\xff\xff\xff\xff"))
 			p.expectEnd()
@@ -251,7 +260,8 @@ func TestPolledConnectionEnds(t *testing.T) {
 		},
 		"blocked write": func(g polledRig, p *peer) {
 			p.send(codeLater, "")
-			r, released := <-g.later, make(chan struct{})
+			r := <-g.later
+			released := make(chan struct{})
 			r.ReplySegments(r.Response(), [][]byte{make([]byte, 15<<20)}, func() { close(released) })
 			_, _ = p.Read(make([]byte, 1))
 			p.socket.conn.Close()
@@ -261,7 +271,8 @@ func TestPolledConnectionEnds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			g := startPolled(t, ignoreEvent)
-			p, cleaned := g.connect(), make(chan struct{})
+			p := g.connect()
+			cleaned := make(chan struct{})
 			p.socket.conn.OnClose(func() { close(cleaned) })
 			end(g, p)
 			select {
@@ -278,7 +289,8 @@ func TestPolledConnectionEnds(t *testing.T) {
 func TestFollowUpRespondsToAnotherConnection(t *testing.T) {
 	t.Parallel()
 	const codeHeld, codeWake = codeBatched + 1, codeBatched + 2
-	held, responded := make(chan *Request, 1), make(chan struct{})
+	held := make(chan *Request, 1)
+	responded := make(chan struct{})
 	g := polledRig{start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.pollers.limit = 1
 		g.server.Handle(codeHeld, func(r *Request) { held <- r }, InlineIf(func(*Request) bool { return true }))
@@ -293,7 +305,8 @@ func TestFollowUpRespondsToAnotherConnection(t *testing.T) {
 			})
 		}, Inline())
 	})}
-	consumer, producer := &peer{TCPConn: g.raw(), t: t}, &peer{TCPConn: g.raw(), t: t}
+	consumer := &peer{TCPConn: g.raw(), t: t}
+	producer := &peer{TCPConn: g.raw(), t: t}
 	for round := range 2 {
 		if round > 0 { // and not after the last round, whose follow-up may block for so long that the poller returns the connection
 			producer.awaitPolled(g)

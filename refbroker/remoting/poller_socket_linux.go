@@ -69,7 +69,8 @@ func newPolledSocket(p *poller, c *Conn, tcp *net.TCPConn) (*polledSocket, error
 
 func (s *polledSocket) lend() error {
 	s.poller.mu.Lock()
-	s.idle, s.unfinished = true, false
+	s.idle = true
+	s.unfinished = false
 	// Under the lock, so that the poller gives the socket back either way.
 	if err := s.rearm(); err != nil {
 		s.giveBack(err)

@@ -36,7 +36,8 @@ func NewPool(name string, workers, queue int) *Pool {
 func (p *Pool) MaxWait(d time.Duration) *Pool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.maxWait, p.armed = d, false
+	p.maxWait = d
+	p.armed = false
 	p.armExpiry()
 	return p
 }
@@ -94,7 +95,8 @@ func (p *Pool) grow() {
 	for i := range p.count {
 		ring[i] = p.ring[(p.head+i)%len(p.ring)]
 	}
-	p.ring, p.head = ring, 0
+	p.ring = ring
+	p.head = 0
 }
 
 // take removes the oldest request, nil when there is none.
@@ -150,7 +152,8 @@ func (p *Pool) rejectExpired() {
 			p.mu.Unlock()
 			return
 		}
-		age, waiting := p.headAge(), p.count
+		age := p.headAge()
+		waiting := p.count
 		r := p.take()
 		p.mu.Unlock()
 		r.Error(protocol.RespSystemBusy, fmt.Sprintf(remarkCleanQueue, age.Milliseconds(), waiting))

@@ -40,7 +40,10 @@ var (
 // which reads that byte again. f owns the connection: the server applies neither the idle timeout nor TLS to
 // it, only the memory budget. Shutdown does not close it, but waits until f returns. first must be 13 or more,
 // because frames begin with less. Call HandleOther before Listen.
-func (s *Server) HandleOther(first byte, f func(net.Conn)) { s.otherFirst, s.other = first, f }
+func (s *Server) HandleOther(first byte, f func(net.Conn)) {
+	s.otherFirst = first
+	s.other = f
+}
 
 // handOver gives the socket of a connection to the other protocol, and ends the Conn.
 func (s *Server) handOver(c *Conn) error {
@@ -130,7 +133,8 @@ func hasNoProxyAddress(header []byte) bool {
 	if !isV2 {
 		return false
 	}
-	command, family := proxyproto.ProtocolVersionAndCommand(rest[0]), rest[1]>>4
+	command := proxyproto.ProtocolVersionAndCommand(rest[0])
+	family := rest[1] >> 4
 	return command == proxyproto.LOCAL || command == proxyproto.PROXY && family == 0
 }
 
@@ -165,7 +169,8 @@ func (f *frameReader) bufferProxyHeader() (size int, err error) {
 // takeBuffered returns a connection that reads the buffered bytes, and then from nc.
 func (f *frameReader) takeBuffered(nc net.Conn) *bufferedConn {
 	head := bytes.Clone(f.buf[f.start:f.end])
-	f.start, f.end = 0, 0
+	f.start = 0
+	f.end = 0
 	return &bufferedConn{Conn: nc, head: head}
 }
 
@@ -192,7 +197,9 @@ func (s *Server) startTLS(c *Conn) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.nc, c.raw, c.frames.src = tc, nil, tc
+	c.nc = tc
+	c.raw = nil
+	c.frames.src = tc
 	return nil
 }
 

@@ -42,7 +42,9 @@ func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 func start(t *testing.T, so ServerOptions, co ClientOptions, setup func(*rig)) *rig {
 	t.Helper()
-	so.Log, co.Log, co.Timeout = quiet(), quiet(), cmp.Or(co.Timeout, time.Minute)
+	so.Log = quiet()
+	co.Log = quiet()
+	co.Timeout = cmp.Or(co.Timeout, time.Minute)
 	co.DialTimeout = cmp.Or(co.DialTimeout, time.Minute) // the handshake of TLS is part of it
 	g := &rig{t: t, server: NewServer(so), client: NewClient(co), later: make(chan *Request, 1000)}
 	g.server.Handle(codeEcho, echo)
@@ -165,7 +167,8 @@ func TestResponsesOutOfOrder(t *testing.T) {
 func TestBusy(t *testing.T) {
 	t.Parallel()
 	pool := NewPool("test", 1, 2)
-	entered, leave := make(chan bool, 10), make(chan bool)
+	entered := make(chan bool, 10)
+	leave := make(chan bool)
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.Handle(5, func(r *Request) {
 			entered <- true
@@ -210,7 +213,8 @@ func TestBusy(t *testing.T) {
 
 func TestMaxWait(t *testing.T) {
 	t.Parallel()
-	entered, leave := make(chan bool, 3), make(chan bool)
+	entered := make(chan bool, 3)
+	leave := make(chan bool)
 	pool := NewPool("test", 1, 100).MaxWait(20 * time.Millisecond)
 	g := start(t, ServerOptions{}, ClientOptions{}, func(g *rig) {
 		g.server.Handle(5, func(r *Request) {

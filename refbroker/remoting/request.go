@@ -105,7 +105,8 @@ func (r *Request) ReplySegments(resp *protocol.Command, segs [][]byte, release f
 // Error replies to r with an error code and a remark.
 func (r *Request) Error(code protocol.ResponseCode, remark string) {
 	resp := r.Response()
-	resp.Status, resp.Remark = code, remark
+	resp.Status = code
+	resp.Remark = remark
 	r.Reply(resp)
 }
 
@@ -151,7 +152,8 @@ func (r *Request) fillResponse(out *protocol.Command) {
 	}
 	out.Opaque = r.Opaque
 	out.Flag = protocol.FlagResponse
-	out.Language, out.Version = language, protocol.Version
+	out.Language = language
+	out.Version = protocol.Version
 	out.Encoding = r.Encoding
 	if forced := r.Conn.encoding; forced != nil {
 		out.Encoding = *forced

@@ -15,7 +15,12 @@ type RouteOption func(*route)
 
 // Inline runs the handler in the reader of the connection, and recycles the Request
 // after Reply. The handler must not block, because nothing else is read meanwhile.
-func Inline() RouteOption { return func(r *route) { r.inline, r.recycled = true, true } }
+func Inline() RouteOption {
+	return func(r *route) {
+		r.inline = true
+		r.recycled = true
+	}
+}
 
 // InlineIf runs the handler in the reader of the connection for the requests that isQuick accepts, and on the route's pool for
 // the others. Nothing else is read from the connection meanwhile, so isQuick must not block, and the handler of an accepted
@@ -131,7 +136,8 @@ func (r *Request) run() {
 	}
 	var cost int64
 	if r.IsOneway() && !r.route.inline { // its handler need not end it
-		cost, r.cost = r.cost, 0
+		cost = r.cost
+		r.cost = 0
 	}
 	defer func() {
 		conn.release(cost)

@@ -50,7 +50,8 @@ const (
 func NewServer(opts ServerOptions) *Server {
 	opts.setDefaults()
 	s := &Server{opts: opts, routes: newRoutes(NewPool("default", 16, 10000)), stop: make(chan struct{}), conns: map[*Conn]struct{}{}}
-	s.routes.interceptors, s.pollers.limit = opts.Interceptors, pollerCount
+	s.routes.interceptors = opts.Interceptors
+	s.pollers.limit = pollerCount
 	s.tlsConfig = sync.OnceValues(func() (*tls.Config, error) {
 		if opts.TLSConfig != nil {
 			return opts.TLSConfig, nil

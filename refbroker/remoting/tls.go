@@ -140,7 +140,8 @@ func (s *TLSClientSettings) Config(log *slog.Logger, mode string, test bool) (*t
 // /etc/rocketmq/tls.properties. It fails if a named file is unusable.
 func ToolTLSConfig(properties map[string]string) (*tls.Config, error) {
 	own := conf.FromMap("", properties)
-	s, log := DefaultTLSSettings(), slog.New(slog.DiscardHandler)
+	s := DefaultTLSSettings()
+	log := slog.New(slog.DiscardHandler)
 	conf.Apply(own, &s)
 	if !s.UsesTLS(s.Mode) {
 		return nil, nil

@@ -29,7 +29,8 @@ func certificate(t *testing.T) (cert, key string, pair tls.Certificate) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	cert, key = filepath.Join(dir, "server.pem"), filepath.Join(dir, "server.key")
+	cert = filepath.Join(dir, "server.pem")
+	key = filepath.Join(dir, "server.key")
 	for path, block := range map[string]*pem.Block{
 		cert: {Type: "CERTIFICATE", Bytes: pair.Certificate[0]}, key: {Type: "EC PRIVATE KEY", Bytes: der},
 	} {
@@ -183,11 +184,20 @@ func TestTLSClientConfig(t *testing.T) {
 		{"as its own servers", TLSSettings{Mode: "enforcing", TLSClientSettings: with(shows, func(s *TLSClientSettings) { s.Enable = "" })}, true},
 		{"plain", TLSSettings{Mode: "permissive"}, false},
 		{"plain in spite of its own servers", TLSSettings{Mode: "enforcing", TLSClientSettings: with(shows, func(s *TLSClientSettings) { s.Enable = "false" })}, false},
-		{"as Java saves it", TLSSettings{Mode: "permissive", TLSClientSettings: with(shows, func(s *TLSClientSettings) { s.Enable, s.UseTLS = "", "true" })}, true},
+		{"as Java saves it", TLSSettings{Mode: "permissive", TLSClientSettings: with(shows, func(s *TLSClientSettings) {
+			s.Enable = ""
+			s.UseTLS = "true"
+		})}, true},
 		{"without a certificate", TLSSettings{TLSClientSettings: TLSClientSettings{Enable: "true"}}, false},
 		{"test mode", TLSSettings{SelfSigned: true, TLSClientSettings: shows}, false},
-		{"a server that is trusted", TLSSettings{TLSClientSettings: with(shows, func(s *TLSClientSettings) { s.AuthServer, s.ClientTrustPath = true, cert })}, true},
-		{"another one", TLSSettings{TLSClientSettings: with(shows, func(s *TLSClientSettings) { s.AuthServer, s.ClientTrustPath = true, stranger })}, false},
+		{"a server that is trusted", TLSSettings{TLSClientSettings: with(shows, func(s *TLSClientSettings) {
+			s.AuthServer = true
+			s.ClientTrustPath = cert
+		})}, true},
+		{"another one", TLSSettings{TLSClientSettings: with(shows, func(s *TLSClientSettings) {
+			s.AuthServer = true
+			s.ClientTrustPath = stranger
+		})}, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -266,11 +276,18 @@ func TestIgnoredCertificates(t *testing.T) {
 		want   string
 	}{
 		{"no paths", func(*TLSSettings) {}, ""},
-		{"no TLS", func(s *TLSSettings) { s.Mode, s.CertPath = "disabled", "a.pem" }, ""},
+		{"no TLS", func(s *TLSSettings) {
+			s.Mode = "disabled"
+			s.CertPath = "a.pem"
+		}, ""},
 		{"of the server", func(s *TLSSettings) { s.CertPath = "a.pem" }, "ignored=a.pem"},
-		{"of the client", func(s *TLSSettings) { s.Enable, s.ClientTrustPath = "true", "b.pem" }, "ignored=b.pem"},
+		{"of the client", func(s *TLSSettings) {
+			s.Enable = "true"
+			s.ClientTrustPath = "b.pem"
+		}, "ignored=b.pem"},
 	} {
-		settings, said := DefaultTLSSettings(), bytes.Buffer{}
+		settings := DefaultTLSSettings()
+		said := bytes.Buffer{}
 		tc.change(&settings)
 		log := slog.New(slog.NewTextHandler(&said, nil))
 		_, err := settings.ClientConfig(log)

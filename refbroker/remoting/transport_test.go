@@ -273,9 +273,11 @@ func TestTLS(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			for _, secure := range []bool{false, true} {
-				co, want := ClientOptions{}, tc.plain
+				co := ClientOptions{}
+				want := tc.plain
 				if secure {
-					co.TLS, want = config, tc.secure
+					co.TLS = config
+					want = tc.secure
 				}
 				g := start(t, ServerOptions{TLS: tc.mode}, co, nil)
 				body := strings.Repeat("secret ", 30000)
@@ -386,7 +388,8 @@ func TestIdleBySweep(t *testing.T) {
 func TestIdle(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{Idle: 30 * time.Millisecond}, ClientOptions{}, nil)
-	silent, half := g.raw(), g.raw()
+	silent := g.raw()
+	half := g.raw()
 	if _, err := half.Write([]byte{0, 0}); err != nil {
 		t.Fatal(err)
 	}

@@ -85,7 +85,9 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 		Headlines: headlines(l, c), Charts: []string{"capacity"},
 	}
 	v.Status, v.Mark, v.Verdict, v.Sentence = verdict(l, c)
-	v.Summary, v.Reasons, v.Findings = describeBottleneck(l, c), describeMoreBrokers(l, c), present.Findings(l, c.Findings)
+	v.Summary = describeBottleneck(l, c)
+	v.Reasons = describeMoreBrokers(l, c)
+	v.Findings = present.Findings(l, c.Findings)
 	if c.Result.LowerBound && c.Result.Rate > 0 {
 		v.Reasons = append(v.Reasons, l.Sprintf("This is a lower bound: the target may sustain more."))
 	}
@@ -110,7 +112,8 @@ func verdict(l locale.Language, c *results.Capacity) (status results.Status, mar
 
 // describeEnd describes how the search ended.
 func describeEnd(l locale.Language, c *results.Capacity) (status results.Status, mark, word, sentence string) {
-	a, phase := c.Result, locale.Clean(c.Phase)
+	a := c.Result
+	phase := locale.Clean(c.Phase)
 	rate := locale.Rate(a.Rate)
 	switch a.End {
 	case "found":
@@ -177,7 +180,8 @@ func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
 
 // formatNodes returns the range of a plan's nodes, if each broker has that many replicas.
 func formatNodes(l locale.Language, p *results.CapacityPlan, replicas int) string {
-	low, high := strconv.Itoa(p.MinBrokers*replicas), strconv.Itoa(max(p.Brokers, p.MaxBrokers)*replicas)
+	low := strconv.Itoa(p.MinBrokers * replicas)
+	high := strconv.Itoa(max(p.Brokers, p.MaxBrokers) * replicas)
 	if p.UpperBound {
 		return l.Sprintf("at most %s", high)
 	} else if p.MinBrokers < p.MaxBrokers {
@@ -285,7 +289,8 @@ type rateLatency struct {
 // runs at one rate it takes the median run (the slower of two), and at the resulting rate the run that the plan
 // is based on.
 func latencyCurve(c *results.Capacity) []rateLatency {
-	byRate, result := map[float64][]rateLatency{}, c.PlanStep()
+	byRate := map[float64][]rateLatency{}
+	result := c.PlanStep()
 	of := c.LimitingLatency()
 	for _, s := range c.Steps {
 		median := of.Of(&s).P50
@@ -304,7 +309,8 @@ func latencyCurve(c *results.Capacity) []rateLatency {
 		if i := slices.IndexFunc(runs, func(r rateLatency) bool { return r.planned }); i >= 0 {
 			p = runs[i]
 		}
-		p.min, p.max = runs[0].at, runs[len(runs)-1].at
+		p.min = runs[0].at
+		p.max = runs[len(runs)-1].at
 		all = append(all, p)
 	}
 	return all
@@ -370,7 +376,8 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 func rateRange(c *results.Capacity) (from, to float64) {
 	from = math.Inf(1)
 	for _, s := range c.Steps {
-		from, to = min(from, s.Rate), max(to, s.Rate)
+		from = min(from, s.Rate)
+		to = max(to, s.Rate)
 	}
 	return from / 1.1, to * 1.1
 }
@@ -378,20 +385,25 @@ func rateRange(c *results.Capacity) (from, to float64) {
 // addCurve draws one latency bar for each rate, and marks the limit and the knee. The logarithmic scale spans a
 // factor of at least 100, so that small differences are not exaggerated.
 func addCurve(d *doc.Digest, c *results.Capacity) {
-	o, all := d.Options, latencyCurve(c)
+	o := d.Options
+	all := latencyCurve(c)
 	room := o.Columns() - 44
 	if len(all) < 2 || room < 8 {
 		return
 	}
-	low, high := math.Inf(1), 1.
+	low := math.Inf(1)
+	high := 1.
 	for _, p := range all {
-		low, high = min(low, max(1, p.at)), max(high, p.at)
+		low = min(low, max(1, p.at))
+		high = max(high, p.at)
 	}
-	l, of := o.Lang, c.LimitingLatency()
+	l := o.Lang
+	of := c.LimitingLatency()
 	title := l.Sprintf("%s by offered rate (logarithmic)", latencyName(l, of))
 	if of.Bound > 0 {
 		title += l.Sprintf("; limit %s", locale.Micros(of.Bound)) + " ┊"
-		low, high = min(low, max(1, of.Bound)), max(high, of.Bound)
+		low = min(low, max(1, of.Bound))
+		high = max(high, of.Bound)
 	}
 	length := func(us float64) int {
 		return 1 + int(math.Round(float64(room-1)*math.Log(max(1, us)/low)/math.Log(max(100, high/low))))
@@ -400,17 +412,21 @@ func addCurve(d *doc.Digest, c *results.Capacity) {
 	d.Lines(doc.Essential, o.Paint(tty.Bold, tty.Truncate(title, o.Columns())))
 	knee, _, bends := kneeRange(c)
 	for _, p := range all {
-		bar, rank := strings.Repeat("█", length(p.at)), doc.Detail
+		bar := strings.Repeat("█", length(p.at))
+		rank := doc.Detail
 		if of.Bound > 0 && p.at > of.Bound {
-			bar, rank = o.Paint(tty.Bad, bar), doc.Failure
+			bar = o.Paint(tty.Bad, bar)
+			rank = doc.Failure
 		} else if of.Bound > 0 {
 			bar = tty.Pad(bar, length(of.Bound)) + "┊"
 		}
 		if p.rate == c.Result.Rate {
-			bar, rank = bar+" ← "+l.Lower(l.Sprintf("Highest rate")), doc.Essential
+			bar = bar + " ← " + l.Lower(l.Sprintf("Highest rate"))
+			rank = doc.Essential
 		}
 		if bends && p.rate == knee.rate {
-			bar, rank = bar+" ← "+l.Lower(l.Sprintf("Knee")), doc.Essential
+			bar = bar + " ← " + l.Lower(l.Sprintf("Knee"))
+			rank = doc.Essential
 		}
 		d.Lines(rank, tty.Pad(locale.Rate(p.rate), -11)+tty.Pad(locale.Micros(p.at), -9)+" "+bar)
 	}

@@ -90,19 +90,23 @@ func TestPageOfEveryOutcome(t *testing.T) {
 		"external": {changed(func(c *results.Capacity) { c.Profile.Kind = "external" }), []string{"including what others stored meanwhile"}},
 		"broken":   {&results.Capacity{}, []string{"aborted before any rate"}},
 		"none": {changed(func(c *results.Capacity) {
-			c.Result, c.Plan = results.CapacityResult{End: "none", Missed: 1}, nil
+			c.Result = results.CapacityResult{End: "none", Missed: 1}
+			c.Plan = nil
 		}), []string{"missed even at 1/s"}},
 		"generator": {changed(func(c *results.Capacity) {
 			c.Result = results.CapacityResult{End: "unmeasurable", Rate: 38_400, Unmeasurable: 40_000, LowerBound: true}
 			c.Resources = []results.ResourceUse{{Name: "generator", Used: 52_000, Unit: "us", Exhausted: true, GeneratorSide: true}}
 		}), []string{"The bottleneck was the generator, not the target: it was 52 ms late", "lower bound", "≥ 38,400/s"}},
 		"finding": {changed(func(c *results.Capacity) {
-			c.NodeCores, c.Result.Cause, c.Result.MoreBrokers = 0, results.CauseDisk, results.MoreBrokersFixFirst
+			c.NodeCores = 0
+			c.Result.Cause = results.CauseDisk
+			c.Result.MoreBrokers = results.MoreBrokersFixFirst
 			c.Findings = []results.Finding{{Where: "broker-b", What: i18n.Plain("its disk is slow"), NextStep: i18n.Plain("run iostat")}}
 		}), []string{"Bottleneck (broker-b): its disk is slow.", "Fix broker-b before", "run iostat"}},
 		"never drained": {changed(func(c *results.Capacity) { c.Plan.OutageBusy = -1 }), []string{"no faster than messages arrive"}},
 		"hostile names": {changed(func(c *results.Capacity) {
-			c.Workload.Name, c.Steps[0].Reason = "<script>alert(1)</script>", "\x1b[2J<b>"
+			c.Workload.Name = "<script>alert(1)</script>"
+			c.Steps[0].Reason = "\x1b[2J<b>"
 		}), []string{"&lt;script&gt;"}},
 		"one rate": {changed(func(c *results.Capacity) {
 			c.Steps = c.Steps[:1]
@@ -143,7 +147,9 @@ func TestLimitedByConsumers(t *testing.T) {
 	const threshold = "rush.receive.p50 <= 200ms"
 	c := sampleSearch()
 	c.Latencies = append(c.Latencies, results.CapacityLatency{Threshold: threshold, Operation: results.OpReceive, Metric: "p50", Bound: 200_000})
-	c.Result.Missed, c.Result.LowerBound, c.Plan.UpperBound = 76_800, true, true
+	c.Result.Missed = 76_800
+	c.Result.LowerBound = true
+	c.Plan.UpperBound = true
 	for i := range c.Steps {
 		s := &c.Steps[i]
 		p50 := int64(s.Rate * 5)

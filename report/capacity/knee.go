@@ -16,17 +16,22 @@ func findKnee(curve []rateLatency) (knee rateLatency, found bool) {
 	if len(curve) < 3 {
 		return knee, false
 	}
-	first, last := curve[0], curve[len(curve)-1]
-	low, high := math.Inf(1), 1.0
+	first := curve[0]
+	last := curve[len(curve)-1]
+	low := math.Inf(1)
+	high := 1.0
 	for _, p := range curve {
-		low, high = min(low, max(1, p.at)), max(high, p.at)
+		low = min(low, max(1, p.at))
+		high = max(high, p.at)
 	}
 	furthest := 0.1 // a curve that stays closer to the diagonal is a straight line
 	for _, p := range curve[1 : len(curve)-1] {
 		x := math.Log(p.rate/first.rate) / math.Log(last.rate/first.rate)
 		y := math.Log(max(1, p.at)/low) / math.Log(high/low)
 		if x-y > furthest {
-			knee, found, furthest = p, true, x-y
+			knee = p
+			found = true
+			furthest = x - y
 		}
 	}
 	return knee, found && last.at >= 2*max(1, knee.at)

@@ -93,7 +93,9 @@ func resourceCell(l locale.Language, v float64, unit string) doc.Cell {
 func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 	t := doc.Table{Caption: l.Sprintf("At the limit"), TextColumns: 1, Head: l.Headings("Resource", "Used", "Limit", "Share", "Result")}
 	for _, r := range c.Resources {
-		limit, share, word := doc.NoValue, doc.NoValue, l.Sprintf("had headroom")
+		limit := doc.NoValue
+		share := doc.NoValue
+		word := l.Sprintf("had headroom")
 		if r.Limit > 0 {
 			limit = resourceCell(l, r.Limit, r.Unit)
 			share = doc.Percent(r.Used / r.Limit)
@@ -167,7 +169,8 @@ func describeMeasurement(l locale.Language, c *results.Capacity) string {
 }
 
 func planBrokers(l locale.Language, c *results.Capacity) []planItem {
-	p, usable := c.Plan, c.Plan.PerBroker*(1-c.Inputs.Headroom)
+	p := c.Plan
+	usable := c.Plan.PerBroker * (1 - c.Inputs.Headroom)
 	one := planItem{name: l.Sprintf("Master brokers"), value: formatNodes(l, p, 1), measured: describeMeasurement(l, c),
 		formula: l.Sprintf("%s ÷ (%s per broker × %s) = %s, rounded up to %d, plus one spare", locale.Rate(p.Target), locale.Rate(p.PerBroker),
 			locale.Percent(1-c.Inputs.Headroom), locale.Decimal(p.Target/usable), p.Needed)}
@@ -185,7 +188,9 @@ func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 }
 
 func planDisk(l locale.Language, c *results.Capacity) []planItem {
-	p, kept, m := c.Plan, formatPlanTime(l, c.Inputs.Retention), c.PlanStep()
+	p := c.Plan
+	kept := formatPlanTime(l, c.Inputs.Retention)
+	m := c.PlanStep()
 	if p.StoredBytes == 0 || m == nil {
 		return []planItem{{name: l.Sprintf("Disk"), value: l.Sprintf("not known"),
 			measured: l.Sprintf("nothing: the brokers did not report how much they stored")}}
@@ -208,7 +213,8 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 }
 
 func planMemory(l locale.Language, c *results.Capacity) []planItem {
-	p, m := c.Plan, c.PlanStep()
+	p := c.Plan
+	m := c.PlanStep()
 	if m == nil || p.AnonBytes == 0 {
 		return []planItem{{name: l.Sprintf("Memory of a broker"), value: l.Sprintf("not known"),
 			measured: l.Sprintf("nothing: the brokers' processes were not monitored")}}
@@ -221,7 +227,9 @@ func planMemory(l locale.Language, c *results.Capacity) []planItem {
 }
 
 func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
-	p, in, d := c.Plan, c.Inputs, c.Drain
+	p := c.Plan
+	in := c.Inputs
+	d := c.Drain
 	if in.Backlog == 0 && in.Outage == 0 {
 		return nil
 	}
@@ -229,7 +237,8 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 		return []planItem{{name: l.Sprintf("Time to drain a backlog"), value: l.Sprintf("not known"),
 			measured: l.Sprintf("nothing: no backlog was drained in this search")}}
 	}
-	speed, target := locale.Rate(p.DrainRate), locale.Rate(p.Target)
+	speed := locale.Rate(p.DrainRate)
+	target := locale.Rate(p.Target)
 	from := l.Sprintf("run %s: %s deliveries, %s per second while the consumers were busy", locale.Clean(d.Dir),
 		locale.Count(d.Backlog), locale.Count(int64(d.Rate)))
 	if !d.Done {

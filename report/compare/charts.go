@@ -110,7 +110,8 @@ func nodeSum(of func(results.NodePoint) float64) func(*timeline.Timeline) plotte
 			sum, found := 0.0, false
 			for name, n := range p.Nodes {
 				if !results.IsGenerator(name) {
-					sum, found = sum+of(n), true
+					sum = sum + of(n)
+					found = true
 				}
 			}
 			if !found {

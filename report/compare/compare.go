@@ -163,7 +163,8 @@ func (c *Comparison) Differences() []Difference {
 // worst runs, such as those that never caught up with a backlog.
 func (c *Comparison) difference(s *variant, m results.Metric) Difference {
 	first := c.variants[0]
-	base, other := first.values[m.Name], s.values[m.Name]
+	base := first.values[m.Name]
+	other := s.values[m.Name]
 	d := Difference{Metric: m, Variant: s.label, BaseRuns: base, Runs: other, Effect: c.effect(base, other, m.Better)}
 	if first.lacks(m) || s.lacks(m) {
 		d.Result = stats.TooFew
@@ -186,7 +187,8 @@ func failedEarly(run *results.Run) bool {
 
 // median returns the median of a metric, and notes if only some of the runs have a value.
 func (c *Comparison) median(s *variant, m results.Metric) doc.Cell {
-	values, runs := s.values[m.Name], len(s.countedRuns())
+	values := s.values[m.Name]
+	runs := len(s.countedRuns())
 	text := present.Median(c.l, m, values)
 	if n := len(values); n > 0 && n < runs {
 		return text.WithText(c.l.Sprintf("%s in %d of %d runs", text, n, runs))

@@ -99,8 +99,10 @@ func fiveOfEach(t *testing.T) []*results.Record {
 func TestComparisonPage(t *testing.T) {
 	t.Parallel()
 	slow := reporttest.Healthy()
-	slow.Profile, slow.Slower = "java-single", 2.3
-	silent, nothing := reporttest.Healthy(), reporttest.Healthy()
+	slow.Profile = "java-single"
+	slow.Slower = 2.3
+	silent := reporttest.Healthy()
+	nothing := reporttest.Healthy()
 	silent.Phases = []reporttest.Phase{{Name: "nothing", Seconds: 5}}
 	nothing.Phases = nil
 	for name, recs := range map[string][]*results.Record{
@@ -247,7 +249,8 @@ func TestCompareWarnings(t *testing.T) {
 		{"workload", "The workloads differ (flashsale / other)", true, func(r *results.Run) { r.Workload.Name = "other" }},
 		{"text", "The workloads differ (5e5e5e5e5e5e / abababababab)", true, func(r *results.Run) { r.Workload.SHA256 = strings.Repeat("ab", 32) }},
 		{"text beside a setting of the brokers", "The workloads differ (5e5e5e5e5e5e / abababababab)", true, func(r *results.Run) {
-			r.Workload.SHA256, r.Workload.Set = strings.Repeat("ab", 32), append(r.Workload.Set, "broker.flushDiskType=SYNC_FLUSH")
+			r.Workload.SHA256 = strings.Repeat("ab", 32)
+			r.Workload.Set = append(r.Workload.Set, "broker.flushDiskType=SYNC_FLUSH")
 		}},
 		{"files", "The workloads differ (aaaaaaaaaaaa / bbbbbbbbbbbb)", true, func(r *results.Run) { r.Workload.FilesSHA256 = strings.Repeat("b", 64) }},
 		{"files of an older run", "one run of each", false, func(r *results.Run) { r.Workload.FilesSHA256 = "" }},
@@ -394,7 +397,11 @@ func matrixRuns(t *testing.T) []*results.Record {
 func TestNamesWithJavaSettings(t *testing.T) {
 	t.Parallel()
 	variant := func(kind string, order int, set ...string) testRun {
-		return testRun{kind, 1, order, func(r *results.Run) { r.Profile.Name, r.Profile.Kind, r.Workload.Set = kind, kind, set }}
+		return testRun{kind, 1, order, func(r *results.Run) {
+			r.Profile.Name = kind
+			r.Profile.Kind = kind
+			r.Workload.Set = set
+		}}
 	}
 	c := compareRuns(t, variant("go", 0), variant("java", 1, "java.heap=1g", "java.version=4.9.7"), variant("java", 2, "java.heap=1g", "java.version=5.5.0"))
 	for i, want := range []string{"go", "java 4.9.7", "java 5.5.0"} {
@@ -554,7 +561,8 @@ func TestMetricsThatRunsLack(t *testing.T) {
 	c := compareRuns(t, variants...)
 	all := c.Differences()
 	d := difference(t, all, "rush.catchUp")
-	base, other := c.median(c.variants[0], d.Metric).Text, c.median(c.variants[1], d.Metric).Text
+	base := c.median(c.variants[0], d.Metric).Text
+	other := c.median(c.variants[1], d.Metric).Text
 	if d.Result != stats.TooFew || base != "40.0 s" || other != "30.1 s in 3 of 5 runs" {
 		t.Errorf("%v: %s against %s", d.Result, other, base)
 	}
@@ -657,7 +665,8 @@ func TestLossesOverrideSpeed(t *testing.T) {
 		t.Fatalf("without a loss: %s", text)
 	}
 	variants[3].edit = func(r *results.Run) {
-		r.Ledger.Lost, r.Ledger.Corrupt = 1526, 2
+		r.Ledger.Lost = 1526
+		r.Ledger.Corrupt = 2
 		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "1526"}, {Expression: "acked > 1", Passed: true}}
 	}
 	c := compareRuns(t, variants...)
@@ -776,7 +785,8 @@ func TestSystems(t *testing.T) {
 	t.Parallel()
 	peer := func(system, level string) func(*results.Run) {
 		return func(r *results.Run) {
-			r.Profile.System, r.Driver = system, system+"-driver"
+			r.Profile.System = system
+			r.Driver = system + "-driver"
 			r.Profile.Durability = &results.Durability{Level: level, Settings: map[string]string{"acks": "all"}}
 			r.Verdict.AddReasons(i18n.Coded("driver.inClient", "%s does not offer %s in the server, so the client does that work", system, "x"))
 		}

@@ -19,7 +19,8 @@ type Curve struct {
 // but keep their colour, so that several plots agree.
 func CurvesSVG(title string, curves []Curve) []byte {
 	c := chart.Chart{Name: "curves", Title: title}
-	from, to := math.Inf(1), 0.0
+	from := math.Inf(1)
+	to := 0.0
 	for i, curve := range curves {
 		if len(curve.Points) > 0 {
 			c.Series = append(c.Series, chart.Series{Label: curve.Label, Style: i, Points: curve.Points})

@@ -71,7 +71,8 @@ func (c *Comparison) sendLatencyTable() *doc.Table {
 	head := []string{c.l.Sprintf("Send latency in %s", locale.Clean(phase))}
 	for i, name := range []string{"mean", "p50", "p99", "max"} {
 		if m, ok := findMetric(c.metrics, phase+".send."+name); ok {
-			metrics, head = append(metrics, m), append(head, c.l.Headings("Mean", "p50", "p99", "Max")[i])
+			metrics = append(metrics, m)
+			head = append(head, c.l.Headings("Mean", "p50", "p99", "Max")[i])
 		}
 	}
 	if len(metrics) == 0 {
@@ -103,14 +104,17 @@ func (c *Comparison) plotPercentiles(d *doc.Digest) {
 		mark         byte
 	}
 	var dots []dot
-	low, high := math.Inf(1), 0.0
+	low := math.Inf(1)
+	high := 0.0
 	for i, ch := range charts {
 		for _, s := range ch.Series {
 			previous := -1
 			for _, p := range s.Points {
 				if x := int(math.Floor(10*p.X)) - 3; x > previous && x < plotColumns {
-					dots, previous = append(dots, dot{i, x, p.Y, plotMarks[s.Style]}), x
-					low, high = min(low, p.Y), max(high, p.Y)
+					dots = append(dots, dot{i, x, p.Y, plotMarks[s.Style]})
+					previous = x
+					low = min(low, p.Y)
+					high = max(high, p.Y)
 				}
 			}
 		}

@@ -32,7 +32,9 @@ func (c *Comparison) document() *doc.Document {
 	v.Mark, v.Verdict, v.Sentence = c.conclusion()
 	switch {
 	case len(c.blockers) > 0:
-		v.Status, v.Mark, v.Verdict = results.Invalid, "✗", c.l.Sprintf("Not comparable")
+		v.Status = results.Invalid
+		v.Mark = "✗"
+		v.Verdict = c.l.Sprintf("Not comparable")
 		v.Sentence = c.l.Sprintf("These runs are not comparable, and were compared only because --force was given. %s", v.Sentence)
 	case len(c.describeViolations()) > 0, c.Result() == results.ResultFail:
 		v.Status = results.Invalid
@@ -42,11 +44,16 @@ func (c *Comparison) document() *doc.Document {
 		v.Status = doc.StatusNeutral
 	}
 	v.Thresholds, v.Headlines = c.failedThresholdTable(), c.headlines()
-	phases, whole := c.phasesSection(), c.wholeRunSection()
+	phases := c.phasesSection()
+	whole := c.wholeRunSection()
 	instead := append(c.matrixSections(), c.noiseFloorSection())
 	replaced := cmp.Or(instead...) != nil
 	if replaced { // these sections already have the same metrics, so only the charts stay
-		phases.Tables, phases.Brief, phases.Lead, whole.Tables, whole.Brief = nil, false, nil, nil, false
+		phases.Tables = nil
+		phases.Brief = false
+		phases.Lead = nil
+		whole.Tables = nil
+		whole.Brief = false
 	}
 	v.Add(c.faultsSection())
 	v.Add(append(instead, phases, whole)...)
@@ -94,14 +101,16 @@ func (c *Comparison) conclusion() (mark, word, sentence string) {
 		sentence = c.l.Paragraph(sentence, unequal)
 	}
 	if where := c.listRunsWhere(failed); where != "" {
-		mark, word = "✗", string(results.ResultFail)
+		mark = "✗"
+		word = string(results.ResultFail)
 		sentence = c.l.Paragraph(c.l.Sprintf("Checks failed in %s.", where), sentence)
 	}
 	if where := c.listRunsWhere(neverRecovered); where != "" { // a broker that rejects every send has short latencies
 		sentence = c.l.Sprintf("A broker did not serve at the end in %s, so the metrics do not show which is better.", where)
 	}
 	if harm := c.describeViolations(); len(harm) > 0 {
-		mark, word = "✗", c.l.Sprintf("Messages lost")
+		mark = "✗"
+		word = c.l.Sprintf("Messages lost")
 		sentence = c.l.Paragraph(append(harm, sentence)...)
 		if c.sumByVariant(lostOf) == "" {
 			word = c.l.Sprintf("Messages corrupt")
@@ -132,7 +141,8 @@ func (c *Comparison) metricConclusion() (mark, word, sentence string) {
 // go-single."
 func describeDifference(l locale.Language, base string, d Difference) string {
 	name := locale.Clean(d.Metric.Name)
-	baseValue, value := present.MetricOrError(l, d.Metric, d.Base), present.MetricOrError(l, d.Metric, d.Other)
+	baseValue := present.MetricOrError(l, d.Metric, d.Base)
+	value := present.MetricOrError(l, d.Metric, d.Other)
 	switch {
 	case d.Result == stats.TooFew && d.Base == d.Other:
 		return l.Sprintf("%s's %s is the same as that of %s, in too few runs to tell a difference from chance.", d.Variant, name, base)
@@ -178,7 +188,8 @@ func formatFactor(r float64) string {
 
 // formatInterval formats the confidence interval of a ratio: "2.1–2.6".
 func formatInterval(e stats.Effect) string {
-	low, high := formatFactor(e.Low), formatFactor(e.High)
+	low := formatFactor(e.Low)
+	high := formatFactor(e.High)
 	if low == high {
 		return low
 	}
@@ -264,7 +275,8 @@ func (c *Comparison) effectsTable(caption string, metrics []results.Metric) doc.
 		}
 	}
 	for _, m := range metrics {
-		cells, bad := []any{labelInPhase(c.l, m), c.median(c.variants[0], m)}, false
+		cells := []any{labelInPhase(c.l, m), c.median(c.variants[0], m)}
+		bad := false
 		for _, s := range c.variants[1:] {
 			d := c.difference(s, m)
 			bad = bad || d.Result == stats.Worse

@@ -74,18 +74,24 @@ func (c *Comparison) faultsSection() *doc.Section {
 
 func (c *Comparison) faultTable(kind string) doc.Table {
 	t := doc.Table{Caption: kind, TextColumns: 1, Head: []string{"", c.variants[0].label}}
-	number, missing := []any{c.l.Sprintf("Faults")}, []any{withDirection(c.l, c.l.Sprintf("Missing messages"), results.Lower)}
+	number := []any{c.l.Sprintf("Faults")}
+	missing := []any{withDirection(c.l, c.l.Sprintf("Missing messages"), results.Lower)}
 	for i, s := range c.variants {
 		if i > 0 {
 			t.Head = append(t.Head, s.label, c.l.Sprintf("Ratio"))
 		}
-		all, gone, unread := s.faults(kind), int64(0), false
+		all := s.faults(kind)
+		gone := int64(0)
+		unread := false
 		for _, f := range all {
-			gone, unread = gone+f.MissingCount, unread || f.Unread
+			gone = gone + f.MissingCount
+			unread = unread || f.Unread
 		}
-		number, missing = append(number, doc.Int(len(all))), append(missing, doc.Count(gone).If(gone > 0 || !unread && len(all) > 0))
+		number = append(number, doc.Int(len(all)))
+		missing = append(missing, doc.Count(gone).If(gone > 0 || !unread && len(all) > 0))
 		if i > 0 {
-			number, missing = append(number, ""), append(missing, "")
+			number = append(number, "")
+			missing = append(missing, "")
 		}
 	}
 	t.Add(number...)
@@ -110,7 +116,8 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 // there were no faults.
 func (c *Comparison) Faults(o tty.Options) string {
 	o.Lang = c.l
-	w, v := &doc.TextWriter{Options: o}, &doc.Document{}
+	w := &doc.TextWriter{Options: o}
+	v := &doc.Document{}
 	v.Add(c.faultsSection())
 	w.Sections(v)
 	return w.String()

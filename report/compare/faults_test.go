@@ -30,7 +30,8 @@ func TestGapThatDidNotEnd(t *testing.T) {
 	t.Parallel()
 	other := reporttest.Failover()
 	other.Profile = "java-controller"
-	ended, open := reporttest.Failover().Open(t, "gap that ended"), other.Open(t, "gap that did not end")
+	ended := reporttest.Failover().Open(t, "gap that ended")
+	open := other.Open(t, "gap that did not end")
 	open.Run.Faults[0].Open = []string{results.GapClient}
 	c, err := New([]*results.Record{ended, open}, Options{Metric: "kill.client"})
 	if err != nil {
@@ -66,7 +67,8 @@ func TestCompareFaults(t *testing.T) {
 		return m
 	}
 	brokenOff := index("go-controller", 9000).Open(t, "fault when a run was broken off")
-	brokenOff.Run.ID, brokenOff.Run.Verdict.Status = "broken off", results.Incomplete
+	brokenOff.Run.ID = "broken off"
+	brokenOff.Run.Verdict.Status = results.Incomplete
 	java := index("java-controller", 900, 300, 600).Open(t, "faults of java")
 	java.Run.Faults[1].Unread = true
 	c, err := New([]*results.Record{index("go-controller", 20, 40, 30).Open(t, "faults of go"), brokenOff, java}, Options{})

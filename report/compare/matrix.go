@@ -74,7 +74,8 @@ func (c *Comparison) matrix(m results.Metric, rows []dimension, column dimension
 		t.Head = append(t.Head, formatValue(c.l, value))
 	}
 	first, last, span := c.bestAndWorst(m)
-	best, worst := first.values[m.Name], last.values[m.Name]
+	best := first.values[m.Name]
+	worst := last.values[m.Name]
 	known := map[string]int{}
 	for _, s := range c.variants {
 		head := present.Map(rows, func(f dimension) any { return formatValue(c.l, f.value(s)) })
@@ -83,7 +84,8 @@ func (c *Comparison) matrix(m results.Metric, rows []dimension, column dimension
 			known[key] = len(t.Rows)
 			t.Add(append(head, slices.Repeat([]any{locale.None}, len(columns))...)...)
 		}
-		at, of := len(rows)+slices.Index(columns, column.value(s)), s.values[m.Name]
+		at := len(rows) + slices.Index(columns, column.value(s))
+		of := s.values[m.Name]
 		if len(of) == 0 {
 			continue
 		}
@@ -110,7 +112,9 @@ const heatSteps = 5
 // positive.
 func heat(v, best, worst float64) int {
 	if v > 0 && best > 0 && worst > 0 {
-		v, best, worst = math.Log(v), math.Log(best), math.Log(worst)
+		v = math.Log(v)
+		best = math.Log(best)
+		worst = math.Log(worst)
 	}
 	switch {
 	case best == worst:

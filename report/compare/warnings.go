@@ -17,7 +17,8 @@ import (
 )
 
 func (c *Comparison) collectWarnings(all []*timeline.Timeline) {
-	runs, whole := runsOf(all), runsOf(c.countedRuns())
+	runs := runsOf(all)
+	whole := runsOf(c.countedRuns())
 	c.blockers = listBlockers(c.l, runs)
 	c.warnings = slices.Concat(c.l.Sentences(c.opt.Notes), c.warnUnsoundRuns(), c.warnUnprovenChecks(), c.warnSaturatedCPU(),
 		c.warnFewRuns(len(all)), c.warnDifferentSettings(runs), c.warnIgnoredSettings(runs))
@@ -148,7 +149,8 @@ func (c *Comparison) warnInvalidRuns() []string {
 		}
 		bad, invalid = append(bad, s), invalid+n
 		if kind := cmp.Or(why.Problem().Code, why.Text); !slices.Contains(kinds, kind) {
-			kinds, reasons = append(kinds, kind), append(reasons, firstSentence(c.l, why))
+			kinds = append(kinds, kind)
+			reasons = append(reasons, firstSentence(c.l, why))
 		}
 	}
 	switch len(bad) {
@@ -200,7 +202,8 @@ func (c *Comparison) warnFewRuns(runs int) []string {
 func areInterleaved(variants []*variant) bool {
 	var firsts, lasts []*timeline.Timeline
 	for _, s := range variants {
-		firsts, lasts = append(firsts, slices.MinFunc(s.runs, byStart)), append(lasts, slices.MaxFunc(s.runs, byStart))
+		firsts = append(firsts, slices.MinFunc(s.runs, byStart))
+		lasts = append(lasts, slices.MaxFunc(s.runs, byStart))
 	}
 	return byStart(slices.MaxFunc(firsts, byStart), slices.MinFunc(lasts, byStart)) <= 0
 }

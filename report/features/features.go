@@ -45,7 +45,9 @@ func newDocument(l locale.Language, f *results.Features) *doc.Document {
 			f.Count(results.Works), f.Count(results.Fails), f.Count(results.NotOffered)),
 	}
 	if f.Count(results.Fails) > 0 {
-		v.Status, v.Mark, v.Verdict = results.Invalid, "✗", l.Sprintf("Failed")
+		v.Status = results.Invalid
+		v.Mark = "✗"
+		v.Verdict = l.Sprintf("Failed")
 	}
 	table := doc.Table{Caption: l.Sprintf("Outcomes"), TextColumns: 1 + len(f.Targets), Head: l.Headings("Feature")}
 	evidence := doc.Section{ID: "evidence", Title: l.Sprintf("Evidence"), Brief: true}
@@ -54,9 +56,11 @@ func newDocument(l locale.Language, f *results.Features) *doc.Document {
 		evidence.AddTables(evidenceTable(l, t))
 	}
 	for i, first := range f.Targets[0].Experiments {
-		row, bad := []any{l.Message(first.Feature)}, false
+		row := []any{l.Message(first.Feature)}
+		bad := false
 		for _, t := range f.Targets {
-			row, bad = append(row, Cell(l, t.Experiments[i])), bad || t.Experiments[i].Outcome == results.Fails
+			row = append(row, Cell(l, t.Experiments[i]))
+			bad = bad || t.Experiments[i].Outcome == results.Fails
 		}
 		table.AddIf(bad, row...)
 	}
@@ -78,7 +82,8 @@ func evidenceTable(l locale.Language, t results.FeatureTarget) doc.Table {
 		Caption: locale.Clean(l.Sprintf("%s, driver %s", strings.TrimSpace(t.Profile+" "+t.Version), t.Driver))}
 	for _, e := range t.Experiments {
 		tried := e.Outcome != results.NotOffered
-		acked, delivered := doc.Count(e.Acked).If(tried), doc.Count(e.Delivered).If(tried)
+		acked := doc.Count(e.Acked).If(tried)
+		delivered := doc.Count(e.Delivered).If(tried)
 		table.AddIf(e.Outcome == results.Fails, l.Message(e.Feature), Cell(l, e), acked, delivered, doc.Prose(locale.Clean(l.Message(e.Evidence))))
 	}
 	return table

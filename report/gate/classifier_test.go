@@ -57,7 +57,8 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 // runs makes the two sides, of n runs each, where the median latency differs by
 // spread from run to run, and is slower by a factor on the second side.
 func (s *simulation) runs(n int, spread, slower float64) (base, now *results.Baseline) {
-	both, drift := [2]*results.Baseline{}, 0.0
+	both := [2]*results.Baseline{}
+	drift := 0.0
 	for side := range both {
 		b := *s.noise
 		b.Runs = slices.Repeat(s.noise.Runs[:1], n)
@@ -79,7 +80,8 @@ func (s *simulation) runs(n int, spread, slower float64) (base, now *results.Bas
 
 // fill generates one run.
 func (s *simulation) fill(b *results.Baseline, run int, spread, drift float64) {
-	real, wrong := s.deviations[s.random.IntN(len(s.deviations))], 0.0
+	real := s.deviations[s.random.IntN(len(s.deviations))]
+	wrong := 0.0
 	if s.random.IntN(20) == 0 {
 		wrong = math.Log(1 + s.random.Float64())
 	}

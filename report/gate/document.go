@@ -74,7 +74,8 @@ func (g *Gate) document(everything bool) *doc.Document {
 	v.Verdict = string(g.Result)
 	v.Status, v.Mark = g.style()
 	if len(v.Reasons) > 0 {
-		v.Sentence, v.Reasons = v.Reasons[0], v.Reasons[1:]
+		v.Sentence = v.Reasons[0]
+		v.Reasons = v.Reasons[1:]
 	} else {
 		v.Sentence = g.describePass()
 	}
@@ -162,7 +163,8 @@ func (g *Gate) headlines() []doc.Headline {
 	top := doc.Headline{Label: g.l.Sprintf("Largest change for the worse"), Value: "0%", Note: g.l.Sprintf("no metric")}
 	if len(worse) > 0 {
 		worst := worse[0]
-		top.Value, top.Bad = describeChange(g.l, worst.effect).Text, worst.effect.Result == stats.Worse
+		top.Value = describeChange(g.l, worst.effect).Text
+		top.Bad = worst.effect.Result == stats.Worse
 		of := definition(&worst.BaselineMetric)
 		top.Note = g.l.Sprintf("%s: %s, it was %s", locale.Clean(worst.Name),
 			present.MetricOrError(g.l, of, worst.effect.Other), present.MetricValue(of, worst.effect.Base))
@@ -291,10 +293,14 @@ func (g *Gate) result(m metric) string {
 func (g *Gate) table(caption string, metrics []metric) doc.Table {
 	t := doc.Table{Caption: caption, TextColumns: 1, Head: g.l.Headings("Metric", "Before", "Now", "Change", "Interval", "Each run", "Result")}
 	for _, m := range metrics {
-		e, of := m.effect, definition(&m.BaselineMetric)
-		change, interval, word := doc.NoValue, doc.NoValue, "? "+g.l.Sprintf("not measured")
+		e := m.effect
+		of := definition(&m.BaselineMetric)
+		change := doc.NoValue
+		interval := doc.NoValue
+		word := "? " + g.l.Sprintf("not measured")
 		if present.AnyMeasured(m.Numbers()) && present.AnyMeasured(m.now) {
-			change, word = describeChange(g.l, e), g.result(m)
+			change = describeChange(g.l, e)
+			word = g.result(m)
 			interval = doc.Number(g.l.Sprintf("%s to %s", present.Change(g.l, e.Low), present.Change(g.l, e.High)), e.Low)
 		}
 		interval = interval.If(!math.IsInf(e.High, 1)) // not if unbounded, a change from zero, or too few runs
@@ -308,8 +314,11 @@ func (g *Gate) table(caption string, metrics []metric) doc.Table {
 // the maximum, or at the minimum if that is lower, because from zero a change of 20% would hardly show.
 func (m *metric) spark() string {
 	const maxBars = 10 // bars for each of the two
-	before, now := tty.Downsample(m.Numbers(), maxBars), tty.Downsample(m.now, maxBars)
-	all, low, high := slices.Concat(before, now), math.Inf(1), 0.
+	before := tty.Downsample(m.Numbers(), maxBars)
+	now := tty.Downsample(m.now, maxBars)
+	all := slices.Concat(before, now)
+	low := math.Inf(1)
+	high := 0.
 	for _, v := range all {
 		if v < math.Inf(1) { // also excludes NaN
 			low, high = min(low, v), max(high, v)
@@ -328,7 +337,8 @@ func (g *Gate) chart() *chart.Chart {
 		return nil
 	}
 	worst := slices.Concat(g.regressions(), g.filter(func(m metric) bool { return m.effect.Ratio < math.Inf(1) }), g.metrics)[0]
-	before, now := plotter.XYs{}, plotter.XYs{}
+	before := plotter.XYs{}
+	now := plotter.XYs{}
 	for i, v := range worst.Numbers() {
 		before = append(before, plotter.XY{X: float64(i + 1), Y: v})
 	}
@@ -413,8 +423,11 @@ func describeThreshold(l locale.Language, t present.ThresholdSum) string {
 }
 
 func (m *metric) describe(l locale.Language) string {
-	e, name, of := m.effect, locale.Clean(m.Name), definition(&m.BaselineMetric)
-	was, is := present.MetricValue(of, e.Base), present.MetricOrError(l, of, e.Other)
+	e := m.effect
+	name := locale.Clean(m.Name)
+	of := definition(&m.BaselineMetric)
+	was := present.MetricValue(of, e.Base)
+	is := present.MetricOrError(l, of, e.Other)
 	switch {
 	case m.vanished > 0:
 		return l.Sprintf("%s is worse than the baseline: it has no value in %d of %d runs; it was %s.", name, m.vanished, len(m.now), was)
@@ -437,7 +450,8 @@ func describeChange(l locale.Language, e stats.Effect) doc.Cell {
 // BaselineDiff returns the changes between two baselines, for a reviewer: one line for each
 // metric, the largest change first. If there is no old baseline, old is nil.
 func BaselineDiff(old, now *results.Baseline, o tty.Options) string {
-	l, w := o.Lang, &doc.TextWriter{Options: o}
+	l := o.Lang
+	w := &doc.TextWriter{Options: o}
 	if old == nil {
 		w.Paragraph(l.Sprintf("New baseline for %s on %s with %s: %s from %s.", locale.Clean(now.Workload.Name),
 			locale.Clean(now.Target.Profile), locale.Clean(now.Target.Driver),
@@ -462,10 +476,13 @@ func baselineTable(l locale.Language, old, now *results.Baseline) doc.Table {
 	median := func(m *results.BaselineMetric) doc.Cell { return present.Median(l, definition(m), m.Numbers()) }
 	size := map[string]float64{} // of each change
 	for _, m := range now.Metrics {
-		was, before, text := doc.NoValue, 0.0, doc.Plain(l.Sprintf("added"))
+		was := doc.NoValue
+		before := 0.0
+		text := doc.Plain(l.Sprintf("added"))
 		after := stats.Median(m.Numbers())
 		if o := old.Metric(m.Name); o != nil && present.AnyMeasured(o.Numbers()) {
-			was, before = median(o), stats.Median(o.Numbers())
+			was = median(o)
+			before = stats.Median(o.Numbers())
 			text = present.Change(l, stats.Ratio(before, after))
 		}
 		t.Add(locale.Clean(m.Name), was, median(&m), text)

@@ -287,7 +287,8 @@ func unboundedRuns(recs []*results.Record) map[string][]int {
 
 // checkRunCount adds a blocker if there are too few runs to show any regression.
 func (g *Gate) checkRunCount() {
-	runs, base := len(g.now.Runs), len(g.base.Runs)
+	runs := len(g.now.Runs)
+	base := len(g.base.Runs)
 	need := stats.MinRunsAgainst(base, familyConfidence)
 	if stats.MinFamilyP(base, runs) <= 1-familyConfidence+1e-9 {
 		return
@@ -333,7 +334,8 @@ func grossEffect(minEffect float64) float64 { return max(minEffect, min(10*minEf
 // or the runs as a whole are too noisy. Absent metrics are left to missingMetrics, and the drain rate is absent
 // when consumers kept up.
 func (g *Gate) isInconclusive(m metric) bool {
-	e, limit := m.effect, g.minEffect(m)
+	e := m.effect
+	limit := g.minEffect(m)
 	switch {
 	case e.Result.Differs(), !present.AnyMeasured(m.now), !present.AnyMeasured(m.Numbers()):
 		return false

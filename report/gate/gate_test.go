@@ -83,7 +83,8 @@ func TestGateDecides(t *testing.T) {
 	drained := results.NewBaseline(seriesOfRuns(t, 6, 1, behind(0)))
 	base := results.NewBaseline(seriesOfRuns(t, 6, 1, nil))
 	other, single := *base, *base
-	other.Workload.Name, other.Workload.SHA256 = "orders", "beef"
+	other.Workload.Name = "orders"
+	other.Workload.SHA256 = "beef"
 	single.Runs = single.Runs[:1]
 	strange := other
 	strange.Metrics = []results.BaselineMetric{base.Metrics[0]}
@@ -211,7 +212,9 @@ func checkJUnit(t *testing.T, g *Gate) {
 	if err := xml.Unmarshal(b.Bytes(), &file); err != nil {
 		t.Fatal(err)
 	}
-	tests, failures, errs := 0, 0, 0
+	tests := 0
+	failures := 0
+	errs := 0
 	for _, s := range file.Suites {
 		for _, c := range s.Cases {
 			tests++
@@ -290,7 +293,10 @@ func TestBaselineDiff(t *testing.T) {
 func TestGateNotes(t *testing.T) {
 	t.Parallel()
 	own := seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Environment.Filesystem = "ext4" })
-	others := seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Started, r.Environment.Filesystem = r.Started.Add(time.Hour), "tmpfs" })
+	others := seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) {
+		r.Started = r.Started.Add(time.Hour)
+		r.Environment.Filesystem = "tmpfs"
+	})
 	file := filepath.Join(t.TempDir(), "baseline.json")
 	body, err := results.NewBaseline(own).Encode()
 	if err := errors.Join(err, os.WriteFile(file, body, 0o600)); err != nil {
@@ -326,7 +332,8 @@ func TestAskedPercentile(t *testing.T) {
 		return recs
 	}
 	recs := series(1)
-	usual, base := results.NewBaseline(recs).Names(), results.NewBaseline(recs, asked)
+	usual := results.NewBaseline(recs).Names()
+	base := results.NewBaseline(recs, asked)
 	if slices.Contains(usual, "rush.send.p95") || slices.Contains(usual, "rush.send.mean") || len(base.Metrics) != len(usual)+1 {
 		t.Fatalf("%v, and on request %v", usual, base.Names())
 	}

@@ -117,7 +117,9 @@ func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record)
 		this := results.BaselineOf(&r.Run)
 		i := slices.IndexFunc(of, func(b *results.Baseline) bool { return len(b.Diff(this)) == 0 })
 		if i < 0 {
-			i, of, groups = len(groups), append(of, this), append(groups, nil)
+			i = len(groups)
+			of = append(of, this)
+			groups = append(groups, nil)
 		}
 		groups[i] = append(groups[i], r)
 	}
@@ -166,11 +168,13 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 				v = math.Inf(1)
 			}
 			if !math.IsNaN(v) {
-				values, runs = append(values, v), append(runs, run)
+				values = append(values, v)
+				runs = append(runs, run)
 			}
 		}
 		opt.Better = m.Direction()
-		breaks, half := stats.FindChangePoints(values, opt), len(values)/2
+		breaks := stats.FindChangePoints(values, opt)
+		half := len(values) / 2
 		if len(breaks) == 0 && stats.Compare(values[:half], values[half:], stats.Options{MinEffect: o.MinEffect}).Result != stats.NoDifference {
 			s.inconclusive = append(s.inconclusive, m.Name)
 		}
@@ -247,11 +251,14 @@ func (h *History) HTML(w io.Writer) error {
 func chartName(series, metric int) string { return fmt.Sprintf("history-%d-%d", series+1, metric+1) }
 
 func (h *History) document() *doc.Document {
-	runs, changes, worse := 0, 0, 0
+	runs := 0
+	changes := 0
+	worse := 0
 	var newest *historyChange
 	var where *historySeries
 	for _, s := range h.series {
-		runs, changes = runs+len(s.Runs), changes+len(s.changes)
+		runs = runs + len(s.Runs)
+		changes = changes + len(s.changes)
 		for i := range s.changes {
 			c := &s.changes[i]
 			if c.isRegression() {
@@ -264,22 +271,30 @@ func (h *History) document() *doc.Document {
 	}
 	v := &doc.Document{Lang: h.l, Kind: h.l.Sprintf("rmqbench history"), Title: h.title(), Facts: h.facts(runs),
 		Charts: []string{chartName(0, 0)}, Reasons: h.l.All(h.skipped)}
-	v.Status, v.Mark, v.Verdict, v.Sentence = doc.StatusNeutral, "=", h.l.Sprintf("No change"),
-		h.l.Sprintf("These runs show no lasting change in any metric.")
+	v.Status = doc.StatusNeutral
+	v.Mark = "="
+	v.Verdict = h.l.Sprintf("No change")
+	v.Sentence = h.l.Sprintf("These runs show no lasting change in any metric.")
 	if slices.ContainsFunc(h.series, func(s *historySeries) bool { return len(s.inconclusive) > 0 }) {
-		v.Mark, v.Verdict, v.Sentence = "?", h.l.Sprintf("Inconclusive"),
-			h.l.Sprintf("No lasting change was found, but the runs are too few or too noisy to rule one out in every metric.")
+		v.Mark = "?"
+		v.Verdict = h.l.Sprintf("Inconclusive")
+		v.Sentence = h.l.Sprintf("No lasting change was found, but the runs are too few or too noisy to rule one out in every metric.")
 	}
 	if !slices.ContainsFunc(h.series, func(s *historySeries) bool { return len(s.Runs) >= s.minRuns }) {
-		v.Mark, v.Verdict, v.Sentence = "?", h.l.Sprintf("Too few runs"), h.l.Sprintf("No series is long enough to show a change.")
+		v.Mark = "?"
+		v.Verdict = h.l.Sprintf("Too few runs")
+		v.Sentence = h.l.Sprintf("No series is long enough to show a change.")
 	}
 	if changes > 0 {
 		v.Mark, v.Verdict = "≠", h.l.Plural(int64(changes), "change")
-		v.Sentence, v.Charts = newest.describe(where), []string{chartName(slices.Index(h.series, where), 0)}
+		v.Sentence = newest.describe(where)
+		v.Charts = []string{chartName(slices.Index(h.series, where), 0)}
 	}
 	last := doc.Headline{Label: h.l.Sprintf("Newest change"), Value: h.l.Sprintf("none")}
 	if newest != nil {
-		last.Value, last.Note, last.Bad = describeChange(h.l, newest.Effect).Text, locale.Clean(newest.metric.Name), newest.isRegression()
+		last.Value = describeChange(h.l, newest.Effect).Text
+		last.Note = locale.Clean(newest.metric.Name)
+		last.Bad = newest.isRegression()
 	}
 	v.Headlines = []doc.Headline{
 		{Label: h.l.Sprintf("Runs"), Value: count(runs), Note: h.l.Sprintf("in %s", formatSeriesCount(h.l, len(h.series)))},
@@ -321,7 +336,8 @@ func (h *History) facts(runs int) []doc.Fact {
 	for _, s := range h.series {
 		starts = append(starts, s.Runs[0].Started, s.Runs[len(s.Runs)-1].Started)
 	}
-	first, last := slices.MinFunc(starts, time.Time.Compare), slices.MaxFunc(starts, time.Time.Compare)
+	first := slices.MinFunc(starts, time.Time.Compare)
+	last := slices.MaxFunc(starts, time.Time.Compare)
 	const day = "2006-01-02 15:04"
 	return []doc.Fact{{h.l.Sprintf("Runs"), count(runs)}, {h.l.Sprintf("From"), first.UTC().Format(day)}, {h.l.Sprintf("To"), last.UTC().Format(day)}}
 }

@@ -31,7 +31,10 @@ func TestHistory(t *testing.T) {
 	}
 	other := seriesOfRuns(t, 2, 1, func(_ int, r *results.Run) { r.Driver = "wire" })
 	other[1].Run.Phases[2].Operations[0].Latency.P99 = nil
-	broken := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) { r.ID, r.Verdict.Status = "broken", results.Invalid })
+	broken := seriesOfRuns(t, 1, 9, func(_ int, r *results.Run) {
+		r.ID = "broken"
+		r.Verdict.Status = results.Invalid
+	})
 	slices.Reverse(recs) // directories need not be in chronological order
 	h, err := NewHistory(slices.Concat(other, recs, broken, recs[17:]), HistoryOptions{Unreadable: []i18n.Message{{Text: "Left out: x."}}})
 	if err != nil {
@@ -149,8 +152,10 @@ func TestNoisyHistoryIsInconclusive(t *testing.T) {
 // A point and a row link to the report of a run, if it has one.
 func TestHistoryLinksToRuns(t *testing.T) {
 	t.Parallel()
-	root, recs := t.TempDir(), reporttest.RunsWithP99("go", 0, 1000, 1100)
-	recs[0].Dir, recs[1].Dir = filepath.Join(root, "a #1"), filepath.Join(root, "gone")
+	root := t.TempDir()
+	recs := reporttest.RunsWithP99("go", 0, 1000, 1100)
+	recs[0].Dir = filepath.Join(root, "a #1")
+	recs[1].Dir = filepath.Join(root, "gone")
 	if err := errors.Join(os.Mkdir(recs[0].Dir, 0o700), os.WriteFile(filepath.Join(recs[0].Dir, results.ReportFile), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}

@@ -74,12 +74,15 @@ func (g *Gate) JUnit(w io.Writer) error {
 			Timestamp: started.UTC().Format("2006-01-02T15:04:05")}
 		for i := range cases {
 			c := &cases[i]
-			c.Class, c.Time = class, "0"
+			c.Class = class
+			c.Time = "0"
 			s.Failures += countOutcome(c.Failure)
 			s.Errors += countOutcome(c.Error)
 			s.Skipped += countOutcome(c.Skipped)
 		}
-		all.Tests, all.Failures, all.Errors = all.Tests+s.Tests, all.Failures+s.Failures, all.Errors+s.Errors
+		all.Tests = all.Tests + s.Tests
+		all.Failures = all.Failures + s.Failures
+		all.Errors = all.Errors + s.Errors
 		all.Suites = append(all.Suites, s)
 	}
 	add("runs", g.blockerCases())
@@ -142,7 +145,8 @@ func (g *Gate) metricCases() (cases []junitCase) {
 		case m.effect.Result == stats.Worse:
 			c.Failure = &junitOutcome{Message: m.describe(locale.English), Type: "regression", Text: values}
 		case g.isInconclusive(m) && g.isTooNoisy():
-			c.Error, open.Type = open, "inconclusive"
+			c.Error = open
+			open.Type = "inconclusive"
 		case g.isInconclusive(m):
 			c.Skipped = open
 		case m.effect.Result == stats.TooFew:
@@ -169,12 +173,14 @@ const maxAnnotations = 10
 // change, one a line. There are none if the gate passed. See "Workflow commands for
 // GitHub Actions" in its documentation.
 func (g *Gate) Annotations() string {
-	level, title := "error", "Regression of "+g.now.Workload.Name
+	level := "error"
+	title := "Regression of " + g.now.Workload.Name
 	switch g.Result {
 	case results.ResultInvalid, results.ResultIncomplete:
 		title = g.now.Workload.Name + " was not judged"
 	case results.ResultInconclusive:
-		level, title = "warning", g.now.Workload.Name+" is inconclusive"
+		level = "warning"
+		title = g.now.Workload.Name + " is inconclusive"
 	}
 	problems := g.problems(locale.English)
 	if more := len(problems) - maxAnnotations + 1; more > 1 {

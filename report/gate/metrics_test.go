@@ -39,8 +39,16 @@ func runWithEveryMetric(t *testing.T, profile string, minute int) *results.Recor
 	r.Unrecovered = []string{"broker-a"}
 	r.Events = []results.Event{{What: "rewind", Group: "orders", Failed: true}}
 	l := &r.Ledger
-	l.OutOfOrder, l.NotReplayed, l.Early, l.Visible = 1, 2, 3, 4
-	l.OffsetMismatches, l.OffsetConflicts, l.Disappeared, l.SkippedOffsets, l.BackwardSteps, l.Gaps = n, n, n, n, n, n
+	l.OutOfOrder = 1
+	l.NotReplayed = 2
+	l.Early = 3
+	l.Visible = 4
+	l.OffsetMismatches = n
+	l.OffsetConflicts = n
+	l.Disappeared = n
+	l.SkippedOffsets = n
+	l.BackwardSteps = n
+	l.Gaps = n
 	return rec
 }
 

@@ -255,7 +255,8 @@ func progressBar(share float64, n int) string {
 }
 
 func rateLine(s results.Snapshot, o tty.Options) string {
-	planned, got := s.Point.PerSecond(s.Point.Ops[results.OpSend].Planned), achievedRate(s)
+	planned := s.Point.PerSecond(s.Point.Ops[results.OpSend].Planned)
+	got := achievedRate(s)
 	if s.Ledger.ConsumesOnly {
 		return label(o.Lang.Sprintf("rate")) + o.Lang.Sprintf("received %s", locale.Rate(got))
 	}
@@ -273,7 +274,8 @@ func rateLine(s results.Snapshot, o tty.Options) string {
 }
 
 func latencyLine(s results.Snapshot, l locale.Language) string {
-	p, name := mainOperation(s), l.Sprintf("send")
+	p := mainOperation(s)
+	name := l.Sprintf("send")
 	switch {
 	case s.Ledger.ConsumesOnly:
 		name = l.Sprintf("receive")
@@ -368,13 +370,16 @@ func formatReceived(s results.Snapshot, l locale.Language) string {
 
 // plainLine is one line for logs; its order never changes.
 func plainLine(s results.Snapshot, l locale.Language) string {
-	op, planned := mainOperation(s), locale.None
-	behind, received := locale.None, locale.None
+	op := mainOperation(s)
+	planned := locale.None
+	behind := locale.None
+	received := locale.None
 	if !s.Ledger.ConsumesOnly {
 		planned = locale.Rate(s.Point.PerSecond(op.Planned))
 	}
 	if s.HasConsumers() {
-		behind, received = lagText(l, s.Point.MaxLag()), formatReceived(s, l)
+		behind = lagText(l, s.Point.MaxLag())
+		received = formatReceived(s, l)
 	}
 	return l.Sprintf("%s %s (%d/%d) planned %s achieved %s p50 %s p99 %s p99.9 %s errors %s lag %s sent %s acked %s received %s",
 		locale.Clock(s.Elapsed), locale.Clean(s.Phase), s.PhaseIndex+1, s.Phases,

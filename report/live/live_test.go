@@ -43,7 +43,8 @@ func TestLiveBlock(t *testing.T) {
 	early := results.Snapshot{Phase: "warm-up", Phases: 2, Duration: time.Minute}
 	for name, o := range map[string]Options{"80": {}, "120": {Width: func() int { return 120 }}} {
 		l := New(&bytes.Buffer{}, o)
-		l.o.Title, l.o.Mode = "flashsale on go-single, client-go", Terminal
+		l.o.Title = "flashsale on go-single, client-go"
+		l.o.Mode = Terminal
 		text := strings.Join(l.Block(early), "\n") + "\n\n"
 		for n := range 15 {
 			if err := l.Show(snapshot(n)); err != nil {
@@ -169,7 +170,8 @@ func TestLiveEvents(t *testing.T) {
 		{Options{Mode: Quiet}, ""},
 	} {
 		var out bytes.Buffer
-		l, eventful := New(&out, c.Options), snapshot(2)
+		l := New(&out, c.Options)
+		eventful := snapshot(2)
 		eventful.Point.Events = someEvents
 		if err := errors.Join(l.Show(snapshot(1)), l.Show(eventful), l.Show(snapshot(3)), l.Done()); err != nil {
 			t.Fatal(err)
@@ -185,7 +187,8 @@ func TestLiveEvents(t *testing.T) {
 func TestPlainLinesOfALongRun(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
-	l, s := New(&out, Options{}), snapshot(0)
+	l := New(&out, Options{})
+	s := snapshot(0)
 	for s.Elapsed, s.Duration = 0, time.Hour; s.Elapsed <= s.Duration; s.Elapsed += time.Second {
 		if err := l.Show(s); err != nil {
 			t.Fatal(err)
@@ -203,7 +206,8 @@ func TestLivePlain(t *testing.T) {
 	for n := range 20 {
 		s := snapshot(n)
 		if n >= 7 {
-			s.Phase, s.PhaseIndex = "cool-down", 4
+			s.Phase = "cool-down"
+			s.PhaseIndex = 4
 		}
 		if n == 13 {
 			s.Point.Events = someEvents

@@ -50,7 +50,8 @@ func (l Language) Text(m i18n.Message) string {
 	if l != Chinese {
 		return m.Text
 	}
-	format, isFormat := chinese()[m.Code], strings.Contains(m.Code, "%")
+	format := chinese()[m.Code]
+	isFormat := strings.Contains(m.Code, "%")
 	switch {
 	case m.Code == m.Text && len(m.Args) == 0: // a phrase, in which "%" is no verb
 		return l.lookup(m.Text)
@@ -82,9 +83,13 @@ func (l Language) Term(word string) string {
 // expand replaces the verbs of format with the translated arguments of m, which are formatted already. It returns
 // the English text if they do not fit.
 func (l Language) expand(format string, m i18n.Message, join func(a, b string) string) string {
-	text, end, next, used := "", 0, 0, 0
+	text := ""
+	end := 0
+	next := 0
+	used := 0
 	for _, at := range i18n.Verb.FindAllStringSubmatchIndex(format, -1) {
-		text, end = join(text, format[end:at[0]]), at[1]
+		text = join(text, format[end:at[0]])
+		end = at[1]
 		if format[at[0]:at[1]] == "%%" {
 			text += "%"
 			continue
@@ -110,7 +115,8 @@ func concat(a, b string) string { return a + b }
 // joinChinese joins a part of a translation and an argument, which may be Chinese or a name: with a space
 // between Chinese and Latin, and none within Chinese.
 func joinChinese(a, b string) string {
-	left, right := strings.TrimSuffix(a, " "), strings.TrimPrefix(b, " ")
+	left := strings.TrimSuffix(a, " ")
+	right := strings.TrimPrefix(b, " ")
 	last, _ := utf8.DecodeLastRuneInString(left)
 	first, _ := utf8.DecodeRuneInString(right)
 	isHan := func(r rune) bool { return unicode.Is(unicode.Han, r) }

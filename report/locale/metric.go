@@ -24,7 +24,8 @@ func MetricLabel(l Language, m results.Metric) string {
 
 // PhaseMetricLabel is the label of a metric within its phase.
 func PhaseMetricLabel(l Language, m results.Metric) string {
-	d, subject := m.Def(), Clean(m.Operation)
+	d := m.Def()
+	subject := Clean(m.Operation)
 	if d.IsLatency() {
 		subject = latencyLabel(l, subject, strings.TrimPrefix(m.Suffix, results.ServiceTimePrefix))
 	}

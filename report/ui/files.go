@@ -117,7 +117,8 @@ func tornFile(files fs.FS, run *results.Run) string {
 	names := map[string]bool{}
 	for _, o := range run.Operations {
 		if o.Group == "" && o.Latency.Count > 0 {
-			names[results.TimelineFile], names[o.Name+".hlog"] = true, true
+			names[results.TimelineFile] = true
+			names[o.Name+".hlog"] = true
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {

@@ -84,7 +84,8 @@ func (s *Server) listPage(q *request) (*page, error) {
 	all = slices.DeleteFunc(all, func(e *entry) bool { // a step in progress stays in view, as the way to its live page
 		return e.search != list.Search && (!e.running || list.Search != "")
 	})
-	list.Total, list.Unread = len(all), unread
+	list.Total = len(all)
+	list.Unread = unread
 	words := strings.Fields(strings.ToLower(q.Get("q")))
 	all = slices.DeleteFunc(all, func(e *entry) bool {
 		return !list.Ticked[e.ID] && slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(e.text, w) })
@@ -101,7 +102,9 @@ func (s *Server) listPage(q *request) (*page, error) {
 	if len(all) > rows {
 		list.More = strconv.Itoa(2 * rows)
 	}
-	p.template, p.Content, p.loading = "list", list, unread > 0
+	p.template = "list"
+	p.Content = list
+	p.loading = unread > 0
 	return p, err
 }
 
@@ -147,10 +150,12 @@ func (s *Server) scan(l locale.Language) (all []*entry, unread int, err error) {
 	maps.DeleteFunc(s.entries, func(k entryKey, _ *entry) bool { return k.lang == l })
 	var walk func(id, search string, depth int)
 	walk = func(id, search string, depth int) {
-		stamp, key := stampOf(root, id), entryKey{id, l}
+		stamp := stampOf(root, id)
+		key := entryKey{id, l}
 		if stamp == noRun {
 			children, err := fs.ReadDir(root.FS(), id)
-			before, isSearch := len(all), depth > 0 && slices.ContainsFunc(children, isCapacityFile)
+			before := len(all)
+			isSearch := depth > 0 && slices.ContainsFunc(children, isCapacityFile)
 			if isSearch {
 				search = id
 			}
@@ -172,10 +177,12 @@ func (s *Server) scan(l locale.Language) (all []*entry, unread int, err error) {
 			unread++
 			return
 		} else if e == nil || e.stamp != stamp || e.running {
-			e, read = s.newEntry(l, id, stamp), read+1
+			e = s.newEntry(l, id, stamp)
+			read = read + 1
 		}
 		e.search = search
-		all, s.entries[key] = append(all, e), e
+		all = append(all, e)
+		s.entries[key] = e
 	}
 	walk(".", "", 0)
 	return all, unread, nil
@@ -198,7 +205,9 @@ func (s *Server) newEntry(l locale.Language, id string, stamp stamp) *entry {
 }
 
 func (e *entry) describeDamage(l locale.Language, err error) {
-	e.Cells[0], e.Cells[1], e.Notes[3] = doc.Plain(l.Sprintf("Damaged")), doc.Plain(locale.Clean(e.ID)), errorText(l, err)
+	e.Cells[0] = doc.Plain(l.Sprintf("Damaged"))
+	e.Cells[1] = doc.Plain(locale.Clean(e.ID))
+	e.Notes[3] = errorText(l, err)
 	e.Cells[4] = timeCell(time.Unix(0, max(e.stamp[0].modified, e.stamp[1].modified)))
 }
 
@@ -223,8 +232,11 @@ func (s *Server) damage(l locale.Language, id string, run *results.Run) string {
 
 func (e *entry) describe(l locale.Language, run *results.Run) {
 	verdict := report.VerdictOf(run, l)
-	e.Style, e.Cells[0], e.Cells[4] = verdict.Style, doc.Plain(string(verdict.Result)), timeCell(run.Started)
-	e.Cells[1], e.Notes[1] = doc.Plain(cmp.Or(locale.Clean(run.Workload.Name), locale.None)), locale.Clean(e.ID)
+	e.Style = verdict.Style
+	e.Cells[0] = doc.Plain(string(verdict.Result))
+	e.Cells[4] = timeCell(run.Started)
+	e.Cells[1] = doc.Plain(cmp.Or(locale.Clean(run.Workload.Name), locale.None))
+	e.Notes[1] = locale.Clean(e.ID)
 	e.Cells[2] = doc.Plain(locale.Clean(run.Profile.Name))
 	e.Notes[2] = locale.Clean(run.Driver + " " + strings.Join(run.Workload.Set, " "))
 	if e.running {
@@ -239,11 +251,13 @@ func (e *entry) describe(l locale.Language, run *results.Run) {
 	if run.Finished.IsZero() {
 		return
 	}
-	lead, took := report.Conclusions(&results.Record{Run: *run}, l)[0].Headlines[0], run.Finished.Sub(run.Started)
+	lead := report.Conclusions(&results.Record{Run: *run}, l)[0].Headlines[0]
+	took := run.Finished.Sub(run.Started)
 	e.Cells[3] = doc.Plain(lead.Label + ": " + lead.Value)
 	e.Cells[5] = doc.Number(locale.LongDuration(took), took.Seconds())
 	if _, send := present.BusiestPhase(run); send != nil {
-		e.Cells[6], e.Cells[7] = doc.Rate(send.Rate), present.Latency(l, send.Name, &send.Latency, "p99")
+		e.Cells[6] = doc.Rate(send.Rate)
+		e.Cells[7] = present.Latency(l, send.Name, &send.Latency, "p99")
 	}
 }
 

@@ -38,7 +38,8 @@ type plot struct {
 }
 
 func (s *Server) runPage(q *request) (*page, error) {
-	id, following := q.Get("id"), s.followed.Load()
+	id := q.Get("id")
+	following := s.followed.Load()
 	p := &page{Title: q.Lang.Sprintf("Run"), template: "viewer", Live: id == ""} // in a series, another run may follow
 	if id == "" && following == nil {
 		p.Content = runView{State: q.Lang.Sprintf("Waiting for the run to start")}
@@ -137,7 +138,8 @@ func (v *runView) describeProgress(l locale.Language, f *results.Follower) {
 		op = op.Significant()
 		tile(label, locale.Sampled(op.P99), l.Sprintf("p50 %s, max %s", locale.Sampled(op.P50), locale.Sampled(op.Max)), false)
 	}
-	send, planned := p.Ops[results.OpSend], ""
+	send := p.Ops[results.OpSend]
+	planned := ""
 	if send.Planned > 0 { // a closed loop has no plan
 		planned = l.Sprintf("of %s planned", rate(send.Planned))
 	}
@@ -203,7 +205,8 @@ func nodeTable(l locale.Language, points []results.Point) doc.Table {
 	t := doc.Table{Caption: l.Sprintf("Nodes"), TextColumns: 3, Head: l.Headings("Node", "Role", "State")}
 	for i := len(points) - 1; i >= 0 && len(t.Rows) == 0; i-- {
 		for _, n := range points[i].Cluster {
-			state, down := l.Sprintf("not known"), n.Up != nil && !*n.Up
+			state := l.Sprintf("not known")
+			down := n.Up != nil && !*n.Up
 			if down {
 				state = l.Sprintf("down")
 			} else if n.Up != nil {

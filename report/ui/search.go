@@ -43,17 +43,23 @@ func (s *Server) searchEntry(l locale.Language, root *os.Root, id string, old *e
 func (e *entry) describeSearch(l locale.Language, c *results.Capacity) {
 	style, word, highest := capacity.Conclusion(c, l)
 	if e.running {
-		style, word = doc.StatusNeutral, l.Sprintf("Running")
+		style = doc.StatusNeutral
+		word = l.Sprintf("Running")
 	}
-	e.Style, e.Cells[0], e.Cells[4] = style, doc.Plain(word), timeCell(c.Started)
-	e.Cells[1], e.Notes[1] = doc.Plain(cmp.Or(locale.Clean(c.Workload.Name), locale.None)), locale.Clean(e.ID)
-	e.Cells[2], e.Notes[2] = doc.Plain(locale.Clean(c.Profile.Name)), locale.Clean(c.Driver+" "+strings.Join(c.Workload.Set, " "))
+	e.Style = style
+	e.Cells[0] = doc.Plain(word)
+	e.Cells[4] = timeCell(c.Started)
+	e.Cells[1] = doc.Plain(cmp.Or(locale.Clean(c.Workload.Name), locale.None))
+	e.Notes[1] = locale.Clean(e.ID)
+	e.Cells[2] = doc.Plain(locale.Clean(c.Profile.Name))
+	e.Notes[2] = locale.Clean(c.Driver + " " + strings.Join(c.Workload.Set, " "))
 	e.Cells[3] = doc.Plain(highest.Label + ": " + highest.Value)
 	if took := c.Finished.Sub(c.Started); took > 0 { // it is negative until the search has ended
 		e.Cells[5] = doc.Number(locale.LongDuration(took), took.Seconds())
 	}
 	if step := c.PlanStep(); step != nil {
-		e.Cells[6], e.Cells[7] = doc.Rate(step.Achieved), present.Latency(l, results.OpSend, &step.Latency, "p99")
+		e.Cells[6] = doc.Rate(step.Achieved)
+		e.Cells[7] = present.Latency(l, results.OpSend, &step.Latency, "p99")
 	}
 }
 

@@ -119,7 +119,8 @@ func (s *Server) acceptsHost(header string) bool {
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
-	h, q := w.Header(), s.newRequest(r.URL)
+	h := w.Header()
+	q := s.newRequest(r.URL)
 	h.Set("Content-Security-Policy", securityPolicy())
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-store")
@@ -214,7 +215,8 @@ func (s *Server) render(ctx context.Context, q *request, build builder) (*page, 
 		case <-s.closing:
 		}
 	}
-	began, used := time.Now(), processTime()
+	began := time.Now()
+	used := processTime()
 	p := q.render(build)
 	p.cost = min(time.Since(began), processTime()-used) // the one includes waiting for a core, and the other the load
 	s.paidAt = time.Now().Add(max(0, time.Until(s.paidAt)) + workPause*p.cost)

@@ -33,7 +33,8 @@ func TestLivePageFollowsASeries(t *testing.T) {
 	await(t, stream, "PASS", "<svg")
 	await(t, open(t, s, "run?id=first"), "event:done")
 
-	hidden, second := open(t, s, "run?hidden"), startRun(t, filepath.Join(dir, "second"))
+	hidden := open(t, s, "run?hidden")
+	second := startRun(t, filepath.Join(dir, "second"))
 	second.add(t, results.Point{})
 	s.Follow("second")
 	if event := await(t, hidden, "second", "Running"); strings.Contains(event, "<svg") {

@@ -127,7 +127,8 @@ func TestListIsPaged(t *testing.T) {
 }
 
 func TestDamagedRunsAreListedWithTheirReason(t *testing.T) {
-	dir, good := t.TempDir(), reporttest.Short(t, "go", 1, 1)
+	dir := t.TempDir()
+	good := reporttest.Short(t, "go", 1, 1)
 	killed := reporttest.Healthy()
 	killed.DieAt = 3
 	addRun(t, dir, "good", good)
@@ -147,8 +148,10 @@ func TestDamagedRunsAreListedWithTheirReason(t *testing.T) {
 }
 
 func TestNothingOutsideTheRunsIsServed(t *testing.T) {
-	top, rec := t.TempDir(), reporttest.Short(t, "outsider", 1, 1)
-	dir, outside := filepath.Join(top, "runs"), addRun(t, top, "outside", rec)
+	top := t.TempDir()
+	rec := reporttest.Short(t, "outsider", 1, 1)
+	dir := filepath.Join(top, "runs")
+	outside := addRun(t, top, "outside", rec)
 	inside := addRun(t, dir, "in", reporttest.Short(t, "go", 1, 1))
 	must(t, os.CopyFS(filepath.Join(inside, "nodes"), fstest.MapFS{"broker.conf": {Data: []byte("secretKey=hush,a,b,c\n")}}))
 	must(t, os.Remove(filepath.Join(inside, "send.hlog")))
@@ -159,7 +162,9 @@ func TestNothingOutsideTheRunsIsServed(t *testing.T) {
 	s := listen(t, dir)
 	paths := map[string]int{"": 200, "run?id=in": 200, "report?id=in": 200, "in/nodes/broker.conf": 404, "in/run.json": 404, "../outside/run.json": 404}
 	for id, status := range map[string]int{"../outside": 404, outside: 404, "link": 422, "file": 422, "in/nodes": 404, "in/nodes/broker.conf": 422, "%00": 422} {
-		paths["run?id="+id], paths["report?id="+id], paths["compare?run=in&run="+id] = status, status, status
+		paths["run?id="+id] = status
+		paths["report?id="+id] = status
+		paths["compare?run=in&run="+id] = status
 	}
 	for path, status := range paths {
 		if body := get(t, s, path, status); strings.Contains(body, "outsider") || strings.Contains(body, "hush") {
@@ -190,9 +195,11 @@ func TestRequestsAreChecked(t *testing.T) {
 }
 
 func TestHostileNamesAreEscaped(t *testing.T) {
-	dir, id := t.TempDir(), `"><img src=x>`
+	dir := t.TempDir()
+	id := `"><img src=x>`
 	addRun(t, dir, id, reporttest.Hostile().Open(t, "hostile"))
-	s, q := listen(t, dir), url.QueryEscape(id)
+	s := listen(t, dir)
+	q := url.QueryEscape(id)
 	for _, path := range []string{"?q=" + q + "&run=" + q, "run?id=" + q + "&hide=" + q + "&from=" + q} {
 		body := strings.ReplaceAll(get(t, s, path, 200, "&lt;img"), `<script type="application/json"`, "")
 		if strings.Contains(body, "<img") || strings.Contains(body, "<script") {
@@ -208,7 +215,8 @@ func TestZoomAndHide(t *testing.T) {
 	percentiles := func(page string) string {
 		return strings.Join(matches(`(?s)id="range".*?<tbody>(.*?)</tbody>`, page), "")
 	}
-	whole, zoomed := get(t, s, "run?id=a", 200, "INVALID"), get(t, s, "run?id=a&from=3&to=6&hide=p50", 200, `data-series="p50" aria-pressed="false"`)
+	whole := get(t, s, "run?id=a", 200, "INVALID")
+	zoomed := get(t, s, "run?id=a&from=3&to=6&hide=p50", 200, `data-series="p50" aria-pressed="false"`)
 	if ranges := matches(`data-range="([^"]*)"`, zoomed); len(ranges) < 4 || !slices.Equal(slices.Compact(ranges), []string{"3 6"}) {
 		t.Errorf("ranges of the plots: %q", ranges)
 	}
@@ -260,8 +268,11 @@ func (r *liveRun) add(t testing.TB, p results.Point) {
 	}
 	r.seconds++
 	op := results.OpPoint{Planned: 2000, Count: 2000}.WithSummary(results.LatencyOf(h))
-	p.EndMillis, p.SpanMillis, p.Phase = 1000*r.seconds, 1000, "rush"
-	p.Ops, p.Lag = map[string]results.OpPoint{results.OpSend: op, results.OpReceive: op}, map[string]int64{"orders": 4321}
+	p.EndMillis = 1000 * r.seconds
+	p.SpanMillis = 1000
+	p.Phase = "rush"
+	p.Ops = map[string]results.OpPoint{results.OpSend: op, results.OpReceive: op}
+	p.Lag = map[string]int64{"orders": 4321}
 	p.Nodes = map[string]results.NodePoint{"broker-a": {CPU: rand.Float64()}, "namesrv": {}, "generator": {CPU: 0.5}}
 	must(t, r.Point(p))
 	end := reporttest.Epoch.Add(time.Duration(r.seconds) * time.Second)
@@ -271,7 +282,8 @@ func (r *liveRun) add(t testing.TB, p results.Point) {
 }
 
 func (r *liveRun) finish(t testing.TB) {
-	r.run.Finished, r.run.Verdict.Status = reporttest.Epoch.Add(time.Minute), results.Valid
+	r.run.Finished = reporttest.Epoch.Add(time.Minute)
+	r.run.Verdict.Status = results.Valid
 	must(t, r.Save(&r.run))
 	must(t, r.Close())
 }
@@ -314,10 +326,12 @@ func (b stuckBrowser) Write([]byte) (int, error) {
 
 func TestStuckBrowsersHoldUpNothing(t *testing.T) {
 	dir := t.TempDir()
-	s, run := listen(t, dir), startRun(t, filepath.Join(dir, "a"))
+	s := listen(t, dir)
+	run := startRun(t, filepath.Join(dir, "a"))
 	s.Follow("a")
 	for range maxStreams {
-		b, req := stuckBrowser{httptest.NewRecorder(), make(chan struct{}), t.Context().Done()}, httptest.NewRequest(http.MethodGet, s.URL+"run?id=a", nil)
+		b := stuckBrowser{httptest.NewRecorder(), make(chan struct{}), t.Context().Done()}
+		req := httptest.NewRequest(http.MethodGet, s.URL+"run?id=a", nil)
 		req.Header.Set("Accept", "text/event-stream")
 		go s.serve(b, req)
 		<-b.writing
@@ -334,7 +348,8 @@ func TestStuckBrowsersHoldUpNothing(t *testing.T) {
 func BenchmarkOpenPage(b *testing.B) {
 	for _, age := range []time.Duration{time.Minute, time.Hour} {
 		dir := b.TempDir()
-		s, run := listen(b, dir), startRun(b, dir)
+		s := listen(b, dir)
+		run := startRun(b, dir)
 		s.Follow(".")
 		for range age / time.Second {
 			run.add(b, results.Point{})
@@ -361,7 +376,8 @@ func BenchmarkOpenPage(b *testing.B) {
 
 // BenchmarkList lists 3,000 runs that have been read before.
 func BenchmarkList(b *testing.B) {
-	dir, rec := b.TempDir(), reporttest.Healthy().Open(b, "healthy")
+	dir := b.TempDir()
+	rec := reporttest.Healthy().Open(b, "healthy")
 	for i := range 3000 {
 		must(b, os.Mkdir(filepath.Join(dir, fmt.Sprint(i)), 0o755))
 		must(b, os.Link(filepath.Join(rec.Dir, results.RunFile), filepath.Join(dir, fmt.Sprint(i), results.RunFile)))
@@ -374,7 +390,8 @@ func BenchmarkList(b *testing.B) {
 }
 
 func TestListShowsTheDamageThatAPageFound(t *testing.T) {
-	dir, good := t.TempDir(), reporttest.Short(t, "go", 1, 1)
+	dir := t.TempDir()
+	good := reporttest.Short(t, "go", 1, 1)
 	for _, name := range []string{results.TimelineFile, "send.hlog"} {
 		file := filepath.Join(addRun(t, dir, "bad-"+name, good), name)
 		body, err := os.ReadFile(file)
@@ -389,7 +406,8 @@ func TestListShowsTheDamageThatAPageFound(t *testing.T) {
 }
 
 func TestCapacitySearchHasOneRow(t *testing.T) {
-	dir, rec := t.TempDir(), reporttest.Short(t, "go", 1, 1)
+	dir := t.TempDir()
+	rec := reporttest.Short(t, "go", 1, 1)
 	for _, id := range []string{"a", "search/01", "search/02"} {
 		addRun(t, dir, id, rec)
 	}
@@ -415,7 +433,8 @@ func TestCapacitySearchHasOneRow(t *testing.T) {
 
 func TestLivePageBeginsWithThresholdsAndLedger(t *testing.T) {
 	dir := t.TempDir()
-	s, run := listen(t, dir), startRun(t, filepath.Join(dir, "a"))
+	s := listen(t, dir)
+	run := startRun(t, filepath.Join(dir, "a"))
 	run.add(t, results.Point{Thresholds: []results.Threshold{{Expression: "duplicated == 0", Actual: "17"}}})
 	run.add(t, results.Point{Ledger: map[string]int64{"acked": 1234}})
 	header, _, _ := strings.Cut(get(t, s, "run?id=a", 200), "</header>")

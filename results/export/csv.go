@@ -157,7 +157,8 @@ func readings(p *results.Point, backlog bool) (all []reading) {
 		all = append(all, reading{operation, about, metric, float64(n), unit})
 	}
 	p.EachOp(func(broker, name string, op results.OpPoint) {
-		at, op := results.AtBroker(name, broker), op.Significant()
+		at := results.AtBroker(name, broker)
+		op = op.Significant()
 		if broker == "" {
 			add(at, broker, "planned", op.Planned, "count")
 		}

@@ -44,7 +44,8 @@ func scrapeOfAFailover(t *testing.T) (string, map[string]*dto.MetricFamily) {
 	m.Update(s)
 	s.Point.Events, s.Point.Cluster = nil, nil // a scrape need not fall into the interval of a change
 	m.Update(s)
-	text, parser := scrape(t, m), expfmt.NewTextParser(model.UTF8Validation)
+	text := scrape(t, m)
+	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(text))
 	if err != nil {
 		t.Fatal(err)
@@ -154,7 +155,8 @@ func TestDashboardQueries(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, families := scrapeOfAFailover(t)
-	checked, variables := 0, []string{"__all"}
+	checked := 0
+	variables := []string{"__all"}
 	check := func(query, template string) {
 		checked++
 		if err := checkQuery(families, query, template); err != nil || !strings.Contains(query, descInfo.name) {

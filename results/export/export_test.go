@@ -235,7 +235,8 @@ print(times[times.metric == "cpu"].groupby("about").value.max().to_dict())
 // The buckets of the timeline hold every sample of the log.
 func TestTimelineHistogram(t *testing.T) {
 	t.Parallel()
-	dir, h := t.TempDir(), results.NewHistogram()
+	dir := t.TempDir()
+	h := results.NewHistogram()
 	w, err := results.Create(dir, &results.Run{})
 	if err != nil {
 		t.Fatal(err)

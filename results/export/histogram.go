@@ -12,7 +12,9 @@ import (
 // bucketBounds are in microseconds: 10 µs to 500 s in steps of 1, 2 and 5.
 var bucketBounds = func() (all [24]int64) {
 	for i, decade := 0, int64(10); i < len(all); i, decade = i+3, decade*10 {
-		all[i], all[i+1], all[i+2] = decade, 2*decade, 5*decade
+		all[i] = decade
+		all[i+1] = 2 * decade
+		all[i+2] = 5 * decade
 	}
 	return all
 }()
@@ -38,7 +40,8 @@ func (b buckets) plus(h *hdrhistogram.Histogram) *buckets {
 
 // cumulative returns the buckets as Prometheus has them.
 func (b *buckets) cumulative() *dto.Histogram {
-	out, below := &dto.Histogram{SampleSum: &b.seconds}, uint64(0)
+	out := &dto.Histogram{SampleSum: &b.seconds}
+	below := uint64(0)
 	for i, bound := range bucketBounds {
 		below += b.counts[i]
 		out.Bucket = append(out.Bucket, &dto.Bucket{UpperBound: new(float64(bound) / 1e6), CumulativeCount: new(below)})

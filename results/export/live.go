@@ -73,8 +73,12 @@ func (m *Endpoint) Close() error {
 func (m *Endpoint) Begin(run *results.Run) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.last, m.rejections, m.latencies = nil, map[string]int64{}, map[string]buckets{}
-	m.events, m.outages, m.nodes = map[[3]string]time.Time{}, map[string]int64{}, nil
+	m.last = nil
+	m.rejections = map[string]int64{}
+	m.latencies = map[string]buckets{}
+	m.events = map[[3]string]time.Time{}
+	m.outages = map[string]int64{}
+	m.nodes = nil
 	m.run = []string{run.ID, run.Workload.Name, run.Profile.Name, run.Driver}
 }
 
@@ -191,7 +195,8 @@ func (m *Endpoint) Collect(ch chan<- prometheus.Metric) {
 		out.counter(descRejected, n, code, kind)
 	}
 	for op, b := range m.latencies {
-		h, below := b.cumulative(), map[float64]uint64{}
+		h := b.cumulative()
+		below := map[float64]uint64{}
 		for _, bucket := range h.Bucket {
 			below[*bucket.UpperBound] = *bucket.CumulativeCount
 		}
@@ -263,7 +268,8 @@ func (c sink) messages(s *results.Snapshot) {
 func intervalGauges(p *results.Point, knowsBacklog bool, gauge func(d *description, v float64, labels ...string)) {
 	span := float64(max(1, p.SpanMillis)) / 1000
 	p.EachOp(func(broker, name string, op results.OpPoint) {
-		descs, labels := brokerDescs, []string{name, broker}
+		descs := brokerDescs
+		labels := []string{name, broker}
 		op = op.Significant()
 		if broker == "" {
 			descs, labels = totalDescs, labels[:1]

@@ -45,14 +45,16 @@ func (f *family) add(at time.Time, p point, labels ...string) {
 		s = &series{}
 		for i := 0; i+1 < len(labels); i += 2 {
 			if labels[i+1] != "" { // in OpenMetrics an empty label equals a missing one
-				name, value := labels[i], printable(labels[i+1])
+				name := labels[i]
+				value := printable(labels[i+1])
 				s.labels = append(s.labels, &dto.LabelPair{Name: &name, Value: &value})
 			}
 		}
 		if f.byLabels == nil {
 			f.byLabels = map[string]*series{}
 		}
-		f.byLabels[key], f.series = s, append(f.series, s)
+		f.byLabels[key] = s
+		f.series = append(f.series, s)
 	}
 	p.millis = at.UnixMilli()
 	s.points = append(s.points, p)
@@ -199,7 +201,8 @@ func TimelineOpenMetrics(w io.Writer, recs []*results.Record) error {
 		if !strings.HasSuffix(d.name, "_per_second") { // which is not a unit of OpenMetrics
 			f.unit = d.name[strings.LastIndexByte(d.name, '_')+1:]
 		}
-		families, byDesc[d] = append(families, f), f
+		families = append(families, f)
+		byDesc[d] = f
 	}
 	bySample := map[string]*family{}
 	for i, name := range runNames(recs) {

@@ -21,7 +21,8 @@ func TestSamplesAndFindings(t *testing.T) {
 		Connections:    map[string]results.Connections{"h:1": {Sent: 9, Retransmitted: 3}},
 	}})
 	r := open(t, "before-identity")
-	r.Dir, r.Run.ID = t.TempDir(), "r"
+	r.Dir = t.TempDir()
+	r.Run.ID = "r"
 	r.Run.Diagnosis.Findings = []results.Finding{{Cause: results.CauseDisk, Where: "a", Phase: "rush"}}
 	recs := []*results.Record{r}
 	var all, timeline strings.Builder

@@ -78,7 +78,8 @@ func findChromium() (string, error) {
 // command returns rmqbench in English, with dir as its working directory.
 func command(ctx context.Context, t *testing.T, dir string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, harness.Program(t, "rmqbench"), args...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "LC_ALL=C", "NAMESRV_ADDR=", "GITHUB_ACTIONS=", "GITHUB_STEP_SUMMARY=")
+	cmd.Dir = dir
+	cmd.Env = append(os.Environ(), "LC_ALL=C", "NAMESRV_ADDR=", "GITHUB_ACTIONS=", "GITHUB_STEP_SUMMARY=")
 	return cmd
 }
 
@@ -99,17 +100,21 @@ func serve(t *testing.T, dir string, args ...string) (address string, interrupt 
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	cmd := command(ctx, t, dir, args...)
-	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, patience
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = patience
 	stderr, err := cmd.StderrPipe()
 	if err = errors.Join(err, cmd.Start()); err != nil {
 		cancel()
 		t.Fatal(err)
 	}
-	output, lines, done := "", bufio.NewReader(stderr), make(chan struct{})
+	output := ""
+	lines := bufio.NewReader(stderr)
+	done := make(chan struct{})
 	for err == nil && address == "" {
 		var line string
 		line, err = lines.ReadString('\n')
-		output, address = output+line, pageAddress.FindString(line)
+		output = output + line
+		address = pageAddress.FindString(line)
 	}
 	go func() {
 		defer close(done)

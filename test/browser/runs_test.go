@@ -32,7 +32,9 @@ func writeRun(t *testing.T, dir, profile string, day int, micros int64, faults .
 		t.Fatal(err)
 	}
 	for i, name := range []string{"calm", "rush", "after"} {
-		latency, second, whole := micros*[]int64{1, 3, 2}[i], results.NewHistogram(), results.NewHistogram()
+		latency := micros * []int64{1, 3, 2}[i]
+		second := results.NewHistogram()
+		whole := results.NewHistogram()
 		err = errors.Join(err, second.RecordValues(latency, sendRate*3/4), second.RecordValues(latency*101/100, sendRate/4))
 		op := results.OpPoint{Planned: sendRate, Count: sendRate, P50: latency, P99: second.Max(), Max: second.Max()}
 		for at := i * phaseSeconds; at < (i+1)*phaseSeconds; at++ {
@@ -46,7 +48,8 @@ func writeRun(t *testing.T, dir, profile string, day int, micros int64, faults .
 				Ops: map[string]results.OpPoint{results.OpSend: op, results.OpReceive: op},
 			}))
 		}
-		n, phase := whole.TotalCount(), results.Phase{Name: name, StartMillis: int64(i) * phaseSeconds * 1000}
+		n := whole.TotalCount()
+		phase := results.Phase{Name: name, StartMillis: int64(i) * phaseSeconds * 1000}
 		phase.EndMillis = phase.StartMillis + phaseSeconds*1000
 		for _, op := range []string{results.OpSend, results.OpReceive} {
 			phase.Operations = append(phase.Operations,
@@ -55,7 +58,8 @@ func writeRun(t *testing.T, dir, profile string, day int, micros int64, faults .
 		run.Phases = append(run.Phases, phase)
 	}
 	const sent = 3 * phaseSeconds * sendRate
-	run.Verdict.Status, run.Ledger = results.Valid, results.Ledger{Sent: sent, Acked: sent, Received: sent}
+	run.Verdict.Status = results.Valid
+	run.Ledger = results.Ledger{Sent: sent, Acked: sent, Received: sent}
 	run.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "0", Passed: true}}
 	if err := errors.Join(err, w.Save(run), w.Close()); err != nil {
 		t.Fatal(err)
@@ -81,11 +85,13 @@ func sampleSearch() *results.Capacity {
 		Result:    results.CapacityResult{End: "found", Rate: 40_000, Held: true, Missed: 80_000},
 	}
 	for i, p99 := range []int64{900, 1100, 3100, 9000, 700_000} {
-		rate, sends := float64(int(5000)<<i), results.Latency{Count: 1e5, P50: new(p99 / 8), P99: &p99}
+		rate := float64(int(5000) << i)
+		sends := results.Latency{Count: 1e5, P50: new(p99 / 8), P99: &p99}
 		step := results.CapacityStep{Rate: rate, Achieved: rate, Outcome: "met", Length: 1, Latency: sends,
 			Latencies: map[string]results.Latency{threshold: sends}}
 		if p99 > 20_000 {
-			step.Outcome, step.Reason = "missed", threshold+" (it was 700ms)"
+			step.Outcome = "missed"
+			step.Reason = threshold + " (it was 700ms)"
 		}
 		c.Steps = append(c.Steps, step)
 	}

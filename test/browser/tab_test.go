@@ -115,7 +115,8 @@ func eval[T any](p *tab, expression string) T {
 // await waits until a condition holds and the ui is not loading. Errors count as "not yet", as during a navigation.
 func (p *tab) await(format string, args ...any) {
 	p.Helper()
-	condition, last := fmt.Sprintf(format, args...), error(nil)
+	condition := fmt.Sprintf(format, args...)
+	last := error(nil)
 	for end := time.Now().Add(patience / 3); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		var holds bool
 		holds, last = chromedp.Run(p.ctx, chromedp.Evaluate[bool]("isLoaded() && !!("+condition+")"))

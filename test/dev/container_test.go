@@ -114,7 +114,8 @@ func serveDockerAPI(c *container) string {
 		HostConfig struct{ PortBindings object }
 	}
 	var execution struct{ Cmd []string }
-	exitCode, ports := 0, object{}
+	exitCode := 0
+	ports := object{}
 	mux := http.NewServeMux()
 	handle := func(method, path string, respond func(http.ResponseWriter, *json.Decoder) any) {
 		mux.HandleFunc(method+" /{version}"+path, func(w http.ResponseWriter, r *http.Request) {

@@ -45,12 +45,15 @@ func composeUp(t *testing.T) *container {
 	text, err := os.ReadFile("../../deploy/compose.yaml")
 	harness.Must(t, err)
 	harness.Must(t, yaml.Unmarshal(text, &file))
-	c, service := newContainer(t), file.Services["rocketmq"]
+	c := newContainer(t)
+	service := file.Services["rocketmq"]
 	var env, published, moved []string
 	for _, mapping := range service.Ports {
 		colon := strings.LastIndexByte(mapping, ':')
-		outer, port := mapping[:colon], mapping[colon+1:]
-		published, moved = append(published, port), append(moved, outer, c.outer[port].Addr().String())
+		outer := mapping[:colon]
+		port := mapping[colon+1:]
+		published = append(published, port)
+		moved = append(moved, outer, c.outer[port].Addr().String())
 	}
 	for name, value := range service.Environment {
 		env = append(env, name+"="+strings.NewReplacer(moved...).Replace(value))
@@ -68,7 +71,8 @@ func runMaven(t *testing.T, example string, env ...string) {
 
 // runExample runs cmd in a copy of an example, and expects the summary of a success in its output.
 func runExample(t *testing.T, example string, cmd *exec.Cmd, summary string, env ...string) {
-	cmd.Dir, cmd.Env = t.TempDir(), append(os.Environ(), env...)
+	cmd.Dir = t.TempDir()
+	cmd.Env = append(os.Environ(), env...)
 	harness.Must(t, os.CopyFS(cmd.Dir, os.DirFS(examples+example)))
 	p := harness.Start(t, cmd)
 	if err := p.Wait(); err != nil || !strings.Contains(p.Output.String(), summary) {

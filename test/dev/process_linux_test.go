@@ -140,7 +140,8 @@ func BenchmarkFirstSend(b *testing.B) {
 				harness.Must(b, err)
 				harness.Must(b, p.Stop(syscall.SIGINT))
 				harness.Must(b, out.Close())
-				rss, cpu = max(rss, status.RssAnon), append(cpu, p.ProcessState.UserTime()+p.ProcessState.SystemTime())
+				rss = max(rss, status.RssAnon)
+				cpu = append(cpu, p.ProcessState.UserTime()+p.ProcessState.SystemTime())
 			}
 			slices.Sort(elapsed)
 			slices.Sort(cpu)

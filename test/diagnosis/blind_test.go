@@ -41,7 +41,8 @@ func TestBlind(t *testing.T) {
 	t.Setenv("TMPDIR", "/dev/shm") // a real disk may be slow in a run that counts as healthy
 	for name := range strings.SplitSeq(*targetsFlag, ",") {
 		t.Run(name, func(t *testing.T) {
-			byLayout, total := map[layout][]*scenario{}, score{matrix: map[string]map[string]int{}}
+			byLayout := map[layout][]*scenario{}
+			total := score{matrix: map[string]map[string]int{}}
 			for _, s := range drawScenarios(t, target(name)) {
 				byLayout[s.layout] = append(byLayout[s.layout], s)
 			}
@@ -96,12 +97,19 @@ func drawScenarios(t *testing.T, on target) (all []*scenario) {
 
 // runScenarios runs cases of one target and layout on one cluster.
 func runScenarios(t *testing.T, all []*scenario, dir string, total *score) {
-	on, l, began := all[0].target, all[0].layout, time.Now()
+	on := all[0].target
+	l := all[0].layout
+	began := time.Now()
 	c := startCluster(t, on, l, injectedFaults...)
 	// awaitHealthy loads the cluster until no send fails. That warms its JVMs, and lets its slaves connect.
 	awaitHealthy := func(driver string, proxied bool, d time.Duration) {
 		s := newScenario(on, "warm-up", 0)
-		s.layout, s.syncSlaves, s.fastFailure, s.driver, s.proxied, s.duration = l, true, false, driver, proxied, d
+		s.layout = l
+		s.syncSlaves = true
+		s.fastFailure = false
+		s.driver = driver
+		s.proxied = proxied
+		s.duration = d
 		harness.Attempt(t, func() error {
 			load := s.run(t, c, t.TempDir()).Phases[1]
 			fmt.Printf("%s: mean ms without a fault (%s):%s\n", on, driver, describeLoad(load))

@@ -34,26 +34,34 @@ var injectors = map[results.Cause]func(*scenario, *truth){
 		want.Size = fmt.Sprintf("%.0f%% each way", 100*share)
 	},
 	results.CauseReplication: func(s *scenario, want *truth) {
-		s.layout, s.syncSlaves, want.Part = durable, true, want.Where+"/1"
+		s.layout = durable
+		s.syncSlaves = true
+		want.Part = want.Where + "/1"
 		want.Size = s.addFault(faults.Fault{
 			Action: faults.Delay, Target: want.Where, Peers: []string{slaveOf(want.Where)}, By: s.drawMillis(10, 75),
 		})
 	},
 	results.CauseSlaveDown: func(s *scenario, want *truth) {
-		s.layout, s.syncSlaves, want.Part, want.Size = durable, true, want.Where+"/1", "frozen"
+		s.layout = durable
+		s.syncSlaves = true
+		want.Part = want.Where + "/1"
+		want.Size = "frozen"
 		s.addFault(faults.Fault{Action: faults.Freeze, Target: slaveOf(want.Where)})
 	},
 	results.CauseBrokerCPU: func(s *scenario, want *truth) { want.Size = s.addStarvation(want.Where) },
 	results.CausePauses: func(s *scenario, want *truth) {
-		length, period := s.drawMillis(200, 800), s.drawMillis(1500, 3000)
+		length := s.drawMillis(200, 800)
+		period := s.drawMillis(1500, 3000)
 		want.Size = fmt.Sprintf("%s every %s", length, period)
 		s.beforeRun = append(s.beforeRun, func(t *testing.T, c *cluster) { pausePeriodically(t, c.node(want.Where).PID, length, period) })
 	},
 	// Both masters have an ordinary disk, which would be fast enough if several threads shared each flush.
 	results.CauseSendThreads: func(s *scenario, want *truth) {
-		s.layout, s.rate = oneThreadOnB, 600
+		s.layout = oneThreadOnB
+		s.rate = 600
 		if want.Where != "broker-b" {
-			s.layout, want.Where = oneThreadOnAll, results.WholeCluster
+			s.layout = oneThreadOnAll
+			want.Where = results.WholeCluster
 		}
 		flush := s.drawMillis(3, 5)
 		for _, m := range masters {
@@ -72,10 +80,13 @@ var injectors = map[results.Cause]func(*scenario, *truth){
 	// The first key has 40% to 65% of the messages, and the consumer can handle 30% of them in one queue.
 	results.CauseHotQueue: func(s *scenario, want *truth) {
 		exponent := s.draw(1.5, 2.1)
-		s.layout, s.rate, s.consumerKeys = plain, 200, "mode: orderly"
+		s.layout = plain
+		s.rate = 200
+		s.consumerKeys = "mode: orderly"
 		s.processing = time.Second / time.Duration(s.rate*30/100)
 		s.producerKeys = fmt.Sprintf("ordered: true, keys: {kind: zipf, count: 1000, exponent: %.2f, prefix: %s-}", exponent, s.topic)
-		want.Where, want.Size = s.topic, fmt.Sprintf("exponent %.2f", exponent)
+		want.Where = s.topic
+		want.Size = fmt.Sprintf("exponent %.2f", exponent)
 		s.duringRun = append(s.duringRun, func(t *testing.T, c *cluster, run *harness.Process) {
 			want.Part = c.awaitMessages(t, run, s.topic, 400)
 		})
@@ -101,8 +112,11 @@ var injectors = map[results.Cause]func(*scenario, *truth){
 		want.Size = fmt.Sprintf("%d members, %d queues, %s", s.members, active, s.overloadMembers(active, s.draw(1.2, 1.6)))
 	},
 	results.CauseGenerator: func(s *scenario, want *truth) {
-		starved, hogs, length := pick(s, true, false), s.drawHogs(refbroker), s.drawMillis(60, 400)
-		want.Where, want.Size = "generator", fmt.Sprintf("%s every %s", length, 3*length)
+		starved := pick(s, true, false)
+		hogs := s.drawHogs(refbroker)
+		length := s.drawMillis(60, 400)
+		want.Where = "generator"
+		want.Size = fmt.Sprintf("%s every %s", length, 3*length)
 		if starved {
 			want.Size = fmt.Sprintf("%d hogs", hogs)
 		}
@@ -160,7 +174,8 @@ func (s *scenario) addStarvation(node string) (size string) {
 	s.duringRun = append(s.duringRun, func(t *testing.T, c *cluster, run *harness.Process) {
 		c.awaitMessages(t, run, s.topic, 1)
 		pid := c.node(node).PID
-		cpus, priority := allowedCPUs(t, pid), niceValue(t, pid)
+		cpus := allowedCPUs(t, pid)
+		priority := niceValue(t, pid)
 		stopHogs := starve(t, pid, hogs)
 		time.AfterFunc(2*time.Second+s.duration, stopHogs)
 		t.Cleanup(func() { schedule(t, pid, cpus, priority) })

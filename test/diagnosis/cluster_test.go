@@ -71,12 +71,14 @@ func loadProfile(t *testing.T, on target, l layout) *profiles.Profile {
 			text += "- {name: proxy, role: proxy}\n"
 		}
 	case durable:
-		settings["brokerRole"], settings["inSyncReplicas"] = "SYNC_MASTER", "2"
+		settings["brokerRole"] = "SYNC_MASTER"
+		settings["inSyncReplicas"] = "2"
 		for _, m := range masters {
 			text += fmt.Sprintf("- {name: %s, role: broker, settings: {brokerName: %s, brokerId: 1, brokerRole: SLAVE}}\n", slaveOf(m), m)
 		}
 	case oneThreadOnB, oneThreadOnAll:
-		settings["asyncSendEnable"], settings["sendMessageThreadPoolNums"] = "false", "1"
+		settings["asyncSendEnable"] = "false"
+		settings["sendMessageThreadPoolNums"] = "1"
 	}
 	p := harness.Profile(t, writeFile(t, t.TempDir(), "blind.yaml", text), settings)
 	if l == oneThreadOnB {
@@ -144,7 +146,8 @@ func (c *cluster) awaitMessages(t *testing.T, run *harness.Process, topic string
 			for q, offsets := range stats.OffsetTable {
 				total += offsets.MaxOffset
 				if offsets.MaxOffset > maxLength {
-					maxLength, longest = offsets.MaxOffset, fmt.Sprintf("%s/%d", m, q.QueueID)
+					maxLength = offsets.MaxOffset
+					longest = fmt.Sprintf("%s/%d", m, q.QueueID)
 				}
 			}
 		}

@@ -22,7 +22,9 @@ type score struct {
 
 // add counts a case, and returns its outcome in a word.
 func (sc *score) add(s *scenario, findings []results.Finding) (outcome string) {
-	row, column, outcome := "healthy", "none", "right"
+	row := "healthy"
+	column := "none"
+	outcome = "right"
 	if len(findings) > 0 {
 		column = string(findings[0].Cause)
 	}
@@ -34,7 +36,8 @@ func (sc *score) add(s *scenario, findings []results.Finding) (outcome string) {
 		}
 		if i := slices.IndexFunc(findings, func(f results.Finding) bool { return !f.Cause.IsInLoad() }); i >= 0 {
 			sc.falseAlarms++
-			column, outcome = string(findings[i].Cause), "WRONG"
+			column = string(findings[i].Cause)
+			outcome = "WRONG"
 		}
 	case 1:
 		sc.singles++

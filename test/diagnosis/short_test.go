@@ -31,7 +31,11 @@ func TestGrossCauses(t *testing.T) {
 	} {
 		t.Run(string(want.Cause), func(t *testing.T) {
 			s := newScenario(refbroker, string(want.Cause), 1)
-			s.syncSlaves, s.driver, s.group, s.rate, s.duration = false, "wire", "billing", 100, 4*time.Second
+			s.syncSlaves = false
+			s.driver = "wire"
+			s.group = "billing"
+			s.rate = 100
+			s.duration = 4 * time.Second
 			if fault.Action == "" {
 				s.addCauses(want.Cause)
 			} else {
@@ -65,7 +69,8 @@ func TestRouteFindings(t *testing.T) {
 	} {
 		t.Run(string(cause), func(t *testing.T) {
 			t.Parallel()
-			topic, out := string(cause), filepath.Join(t.TempDir(), "run")
+			topic := string(cause)
+			out := filepath.Join(t.TempDir(), "run")
 			c.updateTopic(t, topic, route.brokers, route.write, route.read)
 			p := startRun(t, c, fmt.Sprintf(existingTopicWorkload, topic, route.duration), out,
 				"--driver", "wire", "--set", "provision=false", "--yes")
@@ -73,7 +78,8 @@ func TestRouteFindings(t *testing.T) {
 				c.awaitMessages(t, p, topic, 1)
 				c.updateTopic(t, topic, route.brokers, route.growsTo, route.growsTo)
 			}
-			findings, want := awaitRun(t, p, out).Diagnosis.Findings, truth{Cause: cause, Where: topic}
+			findings := awaitRun(t, p, out).Diagnosis.Findings
+			want := truth{Cause: cause, Where: topic}
 			i := slices.IndexFunc(findings, want.matches)
 			if i < 0 {
 				t.Fatalf("%+v is not among the findings %+v:\n%s", want, findings, p.Output)

@@ -45,7 +45,10 @@ func clientGoBatches(t *testing.T, g *clientGoTarget) {
 		t.Errorf("delayed batch: %+v", r)
 	}
 	p.acked(&driver.Message{Batch: batch(9, 1), Queue: 2})
-	in := g.consumer(t, topic, g.group(t), func(c *driver.ConsumerConfig) { c.Tags, c.Threads = "t", 1 })
+	in := g.consumer(t, topic, g.group(t), func(c *driver.ConsumerConfig) {
+		c.Tags = "t"
+		c.Threads = 1
+	})
 	for i := range 10 {
 		if m := in.next(); string(m.Body) != fmt.Sprint(i) || m.Offset != int64(i) || m.Queue != 2 || m.Tag != "t" || m.Key != fmt.Sprint("k", i) {
 			t.Errorf("message %d: %q, %+v", i, m.Body, m)
@@ -99,7 +102,10 @@ func clientGoTransactions(t *testing.T, g *clientGoTarget) {
 // clientGoCheckByAnother makes the broker send its check to another producer than the sender.
 func clientGoCheckByAnother(t *testing.T, g *clientGoTarget) {
 	topic := g.topic(t, 1)
-	own := func(c *driver.ProducerConfig) { c.Transaction, c.Group = true, "cgo-leaving" }
+	own := func(c *driver.ProducerConfig) {
+		c.Transaction = true
+		c.Group = "cgo-leaving"
+	}
 	gone := g.producer(t, topic, own)
 	gone.acked(halfMessage("committed by another", driver.TxUnknown, driver.TxCommit))
 	if err := gone.Close(t.Context()); err != nil {
@@ -110,12 +116,19 @@ func clientGoCheckByAnother(t *testing.T, g *clientGoTarget) {
 }
 
 func clientGoRequests(t *testing.T, g *clientGoTarget) {
-	topic, alone := g.topic(t, 2), g.topic(t, 1)
-	asking := func(c *driver.ProducerConfig) { c.Request, c.Timeout = true, 30*time.Second }
+	topic := g.topic(t, 2)
+	alone := g.topic(t, 1)
+	asking := func(c *driver.ProducerConfig) {
+		c.Request = true
+		c.Timeout = 30 * time.Second
+	}
 	request := func(n int) *driver.Message {
 		return &driver.Message{Body: make([]byte, n), Request: true, Queue: -1}
 	}
-	p := g.producer(t, alone, func(c *driver.ProducerConfig) { c.Request, c.Timeout = true, time.Second })
+	p := g.producer(t, alone, func(c *driver.ProducerConfig) {
+		c.Request = true
+		c.Timeout = time.Second
+	})
 	harness.Attempt(t, func() error { // the timeout also applies to the broker's acknowledgement
 		begin := time.Now()
 		if r := p.send(request(3)); r.Outcome != driver.NoReply || r.Broker == "" || time.Since(begin) < time.Second {
@@ -233,7 +246,9 @@ func (k *orderChecker) begin(member string, m *driver.Received) {
 	if k.busy[m.Queue] || m.Offset > due || m.Offset < due && k.owner[m.Queue] == member {
 		k.t.Errorf("queue %d: %s handles offset %d, %d was due; another at work: %v", m.Queue, member, m.Offset, due, k.busy[m.Queue])
 	}
-	k.busy[m.Queue], k.next[m.Queue], k.owner[m.Queue] = true, m.Offset+1, member
+	k.busy[m.Queue] = true
+	k.next[m.Queue] = m.Offset + 1
+	k.owner[m.Queue] = member
 }
 
 // wait waits until each of four queues was handled up to an offset, and returns
@@ -243,7 +258,8 @@ func (k *orderChecker) wait(offset int64) map[string]int {
 	timeout := time.After(harness.Timeout)
 	for {
 		k.mu.Lock()
-		done, owners := 0, map[string]int{}
+		done := 0
+		owners := map[string]int{}
 		for q, next := range k.next {
 			owners[k.owner[q]]++
 			if next == offset {
@@ -263,7 +279,8 @@ func (k *orderChecker) wait(offset int64) map[string]int {
 }
 
 func clientGoBroadcast(t *testing.T, g *clientGoTarget) {
-	topic, group := g.topic(t, 2), g.group(t)
+	topic := g.topic(t, 2)
+	group := g.group(t)
 	t.Cleanup(func() { // after those of the consumers
 		_ = g.Driver.Close()
 		if left, _ := filepath.Glob(filepath.Join(os.Getenv("HOME"), ".rocketmq_client_go", group)); len(left) > 0 {
@@ -316,8 +333,13 @@ func clientGoSQL(t *testing.T, g *clientGoTarget) {
 }
 
 func clientGoPull(t *testing.T, g *clientGoTarget) {
-	topic, group := g.topic(t, 2), g.group(t)
-	pull := func(c *driver.ConsumerConfig) { c.Mode, c.Threads, c.PullBatch = driver.Pull, 2, 1 }
+	topic := g.topic(t, 2)
+	group := g.group(t)
+	pull := func(c *driver.ConsumerConfig) {
+		c.Mode = driver.Pull
+		c.Threads = 2
+		c.PullBatch = 1
+	}
 	p := g.producer(t, topic)
 	p.text(-1, "a", "b", "c", "d", "e", "f")
 	var failed atomic.Bool
@@ -349,7 +371,8 @@ func clientGoPull(t *testing.T, g *clientGoTarget) {
 }
 
 func clientGoRetry(t *testing.T, g *clientGoTarget) error {
-	topic, group := g.topic(t, 2), g.group(t)
+	topic := g.topic(t, 2)
+	group := g.group(t)
 	in := &clientGoConsumer{got: make(chan driver.Received, 100), fail: func(m *driver.Received) error {
 		if string(m.Body) == "bad" {
 			return errors.New("never")
@@ -377,7 +400,8 @@ func clientGoRetry(t *testing.T, g *clientGoTarget) error {
 }
 
 func clientGoNoQueueLeft(t *testing.T, g *clientGoTarget) {
-	topic, group := g.topic(t, 1), g.group(t)
+	topic := g.topic(t, 1)
+	group := g.group(t)
 	members := []*clientGoConsumer{g.consumer(t, topic, group), g.consumer(t, topic, group)}
 	for _, in := range members {
 		in.ready(harness.Timeout)
@@ -396,7 +420,8 @@ func clientGoNoQueueLeft(t *testing.T, g *clientGoTarget) {
 // clientGoRewind lets the broker tell a push consumer to rewind, which takes the client ten
 // seconds.
 func clientGoRewind(t *testing.T, g *clientGoTarget) {
-	topic, group := g.topic(t, 2), g.group(t)
+	topic := g.topic(t, 2)
+	group := g.group(t)
 	in := g.consumer(t, topic, group)
 	in.ready(harness.Timeout)
 	g.producer(t, topic).text(-1, "a", "b", "c", "d")
@@ -422,7 +447,8 @@ func clientGoRewind(t *testing.T, g *clientGoTarget) {
 func clientGoLeaving(mode driver.Mode) func(*testing.T, *clientGoTarget) {
 	return withoutDuplicates(func(t *testing.T, g *clientGoTarget) error {
 		const all, before = 2000, 500
-		topic, group := g.topic(t, 4), g.group(t)
+		topic := g.topic(t, 4)
+		group := g.group(t)
 		p := g.producer(t, topic)
 		for first := 0; first < all; first += 50 {
 			m := &driver.Message{Queue: -1}

@@ -33,7 +33,8 @@ func TestClientGoDriverOnJava(t *testing.T) {
 // The client does not unlock the queues that it loses, so the second member waits until
 // the locks expire at the broker, for a minute or more.
 func clientGoTwoOrderly(t *testing.T, g *clientGoTarget) {
-	topic, group := g.topic(t, 4), g.group(t)
+	topic := g.topic(t, 4)
+	group := g.group(t)
 	k := &orderChecker{t: t, moved: make(chan struct{}, 1000), next: map[int32]int64{}, owner: map[int32]string{}, busy: map[int32]bool{}}
 	member := func(name string) *clientGoConsumer {
 		return g.receiver(t, &clientGoConsumer{got: make(chan driver.Received, 1000), fail: k.handler(name)}, topic, group, orderly)

@@ -96,7 +96,8 @@ func newClientGoTarget(t *testing.T, names, broker string, java bool) *clientGoT
 	}
 	t.Cleanup(func() {
 		g.client.Close()
-		_, _ = g.admin.Close(), g.Driver.Close()
+		_ = g.admin.Close()
+		_ = g.Driver.Close()
 	})
 	g.await(t, "the broker to be known", func() bool { return g.admin.Ping(t.Context()) == nil })
 	return g
@@ -109,7 +110,8 @@ func (g *clientGoTarget) name(kind string) string {
 // await polls until so returns true.
 func (g *clientGoTarget) await(t *testing.T, what string, so func() bool) {
 	t.Helper()
-	tick, timeout := time.NewTicker(20*time.Millisecond), time.After(harness.Timeout)
+	tick := time.NewTicker(20 * time.Millisecond)
+	timeout := time.After(harness.Timeout)
 	defer tick.Stop()
 	for !so() {
 		select {

@@ -60,12 +60,15 @@ func (b *wireInbox) get(i int) driver.Received {
 // leave.
 func (w *wireTarget) orderlyHandover() {
 	topic, group := w.setUp(4, driver.GroupConfig{Orderly: true})
-	p, box := w.producer(topic, nil), &wireInbox{}
+	p := w.producer(topic, nil)
+	box := &wireInbox{}
 	var mu sync.Mutex
 	at := map[int32]int{} // running handlers by queue
 	join := func(name string) driver.Consumer {
 		return w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
-			c.Instance, c.Mode, c.Threads = w.name(name), driver.Orderly, 8
+			c.Instance = w.name(name)
+			c.Mode = driver.Orderly
+			c.Threads = 8
 			c.Handle = func(r *driver.Received) error {
 				mu.Lock()
 				at[r.Queue]++
@@ -117,9 +120,12 @@ var errPlanned = errors.New("planned")
 // letter after its last attempt.
 func (w *wireTarget) orderlyFailures() {
 	topic, group := w.setUp(1, driver.GroupConfig{Orderly: true, RetryMax: 2})
-	p, box := w.producer(topic, nil), &wireInbox{}
+	p := w.producer(topic, nil)
+	box := &wireInbox{}
 	w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
-		c.Mode, c.Threads, c.MaxReconsume = driver.Orderly, 4, 2
+		c.Mode = driver.Orderly
+		c.Threads = 4
+		c.MaxReconsume = 2
 		c.Handle = func(r *driver.Received) error {
 			box.add(r)
 			if string(r.Body) == "m1" || string(r.Body) == "m2" && r.Attempt < 1 {
@@ -170,7 +176,9 @@ func (w *wireTarget) broadcast() {
 	var boxes [2]wireInbox
 	for i := range boxes {
 		w.consumer(topic, group, &boxes[i], func(c *driver.ConsumerConfig) {
-			c.Instance, c.Broadcast, c.Threads = w.name(fmt.Sprint("member", i)), true, 2
+			c.Instance = w.name(fmt.Sprint("member", i))
+			c.Broadcast = true
+			c.Threads = 2
 			c.Handle = func(r *driver.Received) error {
 				boxes[i].add(r)
 				return errPlanned
@@ -199,7 +207,8 @@ func (w *wireTarget) positionsOf(group, topic string) (at map[driver.Queue]drive
 // offset.
 func (w *wireTarget) fromLast() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
-	p, box := w.producer(topic, nil), &wireInbox{}
+	p := w.producer(topic, nil)
+	box := &wireInbox{}
 	p.fill(topic, 10)
 	q := driver.Queue{Broker: "broker-a"}
 	w.wantPositions(group, topic, map[driver.Queue]driver.Position{q: {Max: 10, Committed: -1}})
@@ -219,7 +228,8 @@ func (w *wireTarget) fromLast() {
 // pull checks that no batch starts before the previous one is handled, and that all messages arrive.
 func (w *wireTarget) pull() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
-	p, box := w.producer(topic, nil), &wireInbox{}
+	p := w.producer(topic, nil)
+	box := &wireInbox{}
 	p.fill(topic, 40)
 	w.wantPositions(group, topic, map[driver.Queue]driver.Position{{Broker: "broker-a"}: {Max: 40, Committed: -1}})
 	release := make(chan struct{})
@@ -227,7 +237,9 @@ func (w *wireTarget) pull() {
 	free := func() { once.Do(func() { close(release) }) }
 	w.Cleanup(free)
 	c := w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
-		c.Mode, c.Threads, c.PullBatch = driver.Pull, 8, 10
+		c.Mode = driver.Pull
+		c.Threads = 8
+		c.PullBatch = 10
 		c.Handle = func(r *driver.Received) error {
 			box.add(r)
 			if r.Offset == 3 {
@@ -255,9 +267,12 @@ func (w *wireTarget) pullRetries() { w.checkRetries(driver.Pull) }
 
 func (w *wireTarget) checkRetries(mode driver.Mode) {
 	topic, group := w.setUp(1, driver.GroupConfig{RetryMax: 2})
-	p, box := w.producer(topic, nil), &wireInbox{}
+	p := w.producer(topic, nil)
+	box := &wireInbox{}
 	w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
-		c.Mode, c.Threads, c.MaxReconsume = mode, 4, 2
+		c.Mode = mode
+		c.Threads = 4
+		c.MaxReconsume = 2
 		c.Handle = func(r *driver.Received) error {
 			box.add(r)
 			if string(r.Body) == "m1" || string(r.Body) == "m2" && r.Attempt < 1 {
@@ -284,11 +299,16 @@ func (w *wireTarget) checkRetries(mode driver.Mode) {
 // pop checks that failed messages are redelivered, and that one that fails too often becomes a dead letter.
 func (w *wireTarget) pop() {
 	topic, group := w.setUp(2, driver.GroupConfig{})
-	p, box := w.producer(topic, nil), &wireInbox{}
+	p := w.producer(topic, nil)
+	box := &wireInbox{}
 	p.fill(topic, 50)
 	for i := range 2 {
 		w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
-			c.Instance, c.Mode, c.Threads, c.MaxReconsume, c.Invisible = w.name(fmt.Sprint("member", i)), driver.Pop, 4, 1, 20*time.Second
+			c.Instance = w.name(fmt.Sprint("member", i))
+			c.Mode = driver.Pop
+			c.Threads = 4
+			c.MaxReconsume = 1
+			c.Invisible = 20 * time.Second
 			c.Handle = func(r *driver.Received) error {
 				box.add(r)
 				if string(r.Body) == "m13" || string(r.Body) == "m14" && r.Attempt == 0 {
@@ -322,7 +342,8 @@ func (w *wireTarget) pop() {
 // rewindByTime rewinds a group while its member runs.
 func (w *wireTarget) rewindByTime() {
 	topic, group := w.setUp(2, driver.GroupConfig{})
-	p, box := w.producer(topic, nil), &wireInbox{}
+	p := w.producer(topic, nil)
+	box := &wireInbox{}
 	w.consumer(topic, group, box, nil)
 	p.fill(topic, 10)
 	pollPause()
@@ -343,8 +364,12 @@ func (w *wireTarget) rewindByTime() {
 // rewindByOffset rewinds an orderly group to an offset while its member runs.
 func (w *wireTarget) rewindByOffset() {
 	topic, group := w.setUp(2, driver.GroupConfig{})
-	p, box := w.producer(topic, nil), &wireInbox{}
-	w.consumer(topic, group, box, func(c *driver.ConsumerConfig) { c.Mode, c.Threads = driver.Orderly, 4 })
+	p := w.producer(topic, nil)
+	box := &wireInbox{}
+	w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
+		c.Mode = driver.Orderly
+		c.Threads = 4
+	})
 	p.fill(topic, 20)
 	w.await("all have come", func() bool { return box.len() >= 20 })
 	got, err := w.admin.Rewind(w.Context(), group, topic, driver.Place{Offset: 7}, true)

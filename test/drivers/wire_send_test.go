@@ -24,7 +24,8 @@ func init() {
 // batches checks that each message of a batch has its own tag, key and properties, and that filters see them.
 func (w *wireTarget) batches() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
-	p, box := w.producer(topic, nil), &wireInbox{}
+	p := w.producer(topic, nil)
+	box := &wireInbox{}
 	w.consumer(topic, group, box, func(c *driver.ConsumerConfig) { c.SQL = "size > 1 AND colour = 'red'" })
 	m := &driver.Message{Topic: topic, Queue: -1}
 	for i := range 4 {
@@ -47,7 +48,8 @@ func (w *wireTarget) batches() {
 // delayLevels checks that a message of level 2 is delivered after that level's delay.
 func (w *wireTarget) delayLevels() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
-	p, box := w.producer(topic, nil), &wireInbox{}
+	p := w.producer(topic, nil)
+	box := &wireInbox{}
 	w.consumer(topic, group, box, nil)
 	s := p.send(&driver.Message{Topic: topic, Body: []byte("late"), Queue: -1, DelayLevel: 2})
 	w.await("the message comes", func() bool { return box.len() == 1 })
@@ -60,7 +62,8 @@ func (w *wireTarget) delayLevels() {
 // timers checks that a timer message is not delivered early, within the timer's precision.
 func (w *wireTarget) timers() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
-	p, box := w.producer(topic, nil), &wireInbox{}
+	p := w.producer(topic, nil)
+	box := &wireInbox{}
 	w.consumer(topic, group, box, nil)
 	at := time.Now().Add(3 * time.Second)
 	p.send(&driver.Message{Topic: topic, Body: []byte("late"), Queue: -1, DeliverAt: at})
@@ -110,7 +113,8 @@ func (w *wireTarget) requests() {
 	topic, group := w.setUp(2, driver.GroupConfig{})
 	box := &wireInbox{}
 	w.consumer(topic, group, box, func(c *driver.ConsumerConfig) {
-		c.Threads, c.Reply = 4, func(r *driver.Received) []byte { return append([]byte("re: "), r.Body...) }
+		c.Threads = 4
+		c.Reply = func(r *driver.Received) []byte { return append([]byte("re: "), r.Body...) }
 	})
 	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request = true })
 	for i := range 20 {
@@ -130,7 +134,10 @@ func (w *wireTarget) requests() {
 // requestsWithoutReply sends a request to a topic without consumers.
 func (w *wireTarget) requestsWithoutReply() {
 	topic, _ := w.setUp(1, driver.GroupConfig{})
-	p := w.producer(topic, func(c *driver.ProducerConfig) { c.Request, c.Timeout = true, time.Second })
+	p := w.producer(topic, func(c *driver.ProducerConfig) {
+		c.Request = true
+		c.Timeout = time.Second
+	})
 	harness.Attempt(w.T, func() error { // the timeout also applies to the broker's acknowledgement
 		began := time.Now()
 		p.Send(&driver.Message{Topic: topic, Body: []byte("hello?"), Queue: -1, Request: true, Called: began})
@@ -149,7 +156,8 @@ func (w *wireTarget) rejections() {
 	for _, m := range []*driver.Message{
 		{Topic: topic, Body: []byte("x"), DeliverAt: far}, {Topic: topic, Body: []byte("x"), DeliverAt: far, Request: true},
 	} {
-		m.Queue, m.Called = -1, time.Now()
+		m.Queue = -1
+		m.Called = time.Now()
 		p.Send(m)
 		if s := p.finish(); s.Outcome != driver.Rejected || s.Code != 13 {
 			w.Errorf("a timer that is too far away: %+v", s.Result)

@@ -91,7 +91,8 @@ func (w *wireTarget) name(what string) string {
 // setUp creates a topic and a group.
 func (w *wireTarget) setUp(queues int, g driver.GroupConfig) (topic, group string) {
 	w.Helper()
-	topic, group = w.name("topic"), w.name("group")
+	topic = w.name("topic")
+	group = w.name("group")
 	g.Name = group
 	harness.Eventually(w.T, func() error { // Java's broker may not have registered yet
 		_, err := w.admin.CreateTopic(w.Context(), topic, queues, "")
@@ -196,8 +197,11 @@ func (b *wireInbox) add(r *driver.Received) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	kept := *r
-	kept.Body, kept.Tag, kept.Key = slices.Clone(r.Body), strings.Clone(r.Tag), strings.Clone(r.Key)
-	kept.Topic, kept.Broker = strings.Clone(r.Topic), strings.Clone(r.Broker)
+	kept.Body = slices.Clone(r.Body)
+	kept.Tag = strings.Clone(r.Tag)
+	kept.Key = strings.Clone(r.Key)
+	kept.Topic = strings.Clone(r.Topic)
+	kept.Broker = strings.Clone(r.Broker)
 	b.all = append(b.all, kept)
 }
 
@@ -240,7 +244,8 @@ func (w *wireTarget) wantPositions(group, topic string, want map[driver.Queue]dr
 // rewindOffline rewinds a group without members, and checks its offsets.
 func (w *wireTarget) rewindOffline() {
 	topic, group := w.setUp(1, driver.GroupConfig{})
-	p, q := w.producer(topic, nil), driver.Queue{Broker: "broker-a"}
+	p := w.producer(topic, nil)
+	q := driver.Queue{Broker: "broker-a"}
 	p.fill(topic, 10)
 	pollPause() // so that the store times differ
 	middle := time.Now()
@@ -274,7 +279,8 @@ func (w *wireTarget) clock() {
 		if err != nil || len(clocks) != 1 || clocks[0].Uncertain > time.Second {
 			return errors.Join(fmt.Errorf("clocks %+v", clocks), err)
 		}
-		ahead, uncertain = clocks[0].Ahead, clocks[0].Uncertain
+		ahead = clocks[0].Ahead
+		uncertain = clocks[0].Uncertain
 		return nil
 	})
 	if ahead.Abs() > uncertain {

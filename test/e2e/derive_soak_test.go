@@ -20,7 +20,8 @@ func TestSoakDeriveRoundTrip(t *testing.T) {
 			s := newSource(t, harness.StartCluster(t, profile, nil))
 			s.run(t, s.derive(t), "copy", []string{"reader"},
 				"--set", "topics={copy: {}}", "--set", "producers.to-orders.topic=copy", "--set", "consumers={reader: {}}")
-			want, got := s.read(t, "orders").metrics(), s.read(t, "copy").metrics()
+			want := s.read(t, "orders").metrics()
+			got := s.read(t, "copy").metrics()
 			for _, name := range slices.Sorted(maps.Keys(want)) {
 				difference := got[name]/want[name] - 1
 				t.Logf("%s: %.4g and %.4g (%+.1f%%)", name, want[name], got[name], 100*difference)
@@ -54,7 +55,8 @@ phases: {load: {messages: 10_000_000, arrivals: {closedLoop: {concurrency: 4}}}}
 func (all traffic) metrics() map[string]float64 {
 	const window = 5 * time.Second
 	m := map[string]float64{}
-	first, last := slices.MinFunc(all.stored, time.Time.Compare), slices.MaxFunc(all.stored, time.Time.Compare)
+	first := slices.MinFunc(all.stored, time.Time.Compare)
+	last := slices.MaxFunc(all.stored, time.Time.Compare)
 	for _, at := range all.stored {
 		if i := at.Sub(first) / window; i < (last.Sub(first)+window/10)/window {
 			m[fmt.Sprintf("window %02d", i)]++

@@ -25,7 +25,8 @@ func TestDerive(t *testing.T) {
 	stored := s.read(t, "orders")
 	plan, err := workloads.Load(s.derive(t, "--with-messages"), workloads.Options{})
 	harness.Must(t, err)
-	planned, records := plan.Phases[0].Arrivals[0].Planned(plan.Phases[0].Duration), plan.Producers[0].Content.Records
+	planned := plan.Phases[0].Arrivals[0].Planned(plan.Phases[0].Duration)
+	records := plan.Producers[0].Content.Records
 	if math.Round(planned) != float64(len(stored.sizes)) || len(records) != len(stored.sizes) || len(plan.Consumers) != 2 {
 		t.Errorf("%g messages, %d records and the groups %+v, for %d stored messages", planned, len(records), plan.Consumers, len(stored.sizes))
 	}
@@ -80,7 +81,8 @@ type traffic struct {
 func (s *source) read(t *testing.T, topic string) traffic {
 	all := traffic{tags: map[string]int{}}
 	harness.Must(t, s.admin.Messages(t.Context(), topic, func(r *driver.Received) {
-		all.stored, all.sizes = append(all.stored, r.Stored), append(all.sizes, len(r.Body))
+		all.stored = append(all.stored, r.Stored)
+		all.sizes = append(all.sizes, len(r.Body))
 		all.tags[strings.Clone(r.Tag)]++
 	}))
 	return all

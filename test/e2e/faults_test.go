@@ -72,8 +72,10 @@ func faultBroker(t *testing.T, c profiles.Cluster, action faults.Action) {
 // checks that the load finds the node again.
 func TestFaultByCommands(t *testing.T) {
 	t.Parallel()
-	cluster, dir := harness.StartCluster(t, "go-single", nil), t.TempDir()
-	node, pid := cluster.Nodes()[1], filepath.Join(dir, "pid")
+	cluster := harness.StartCluster(t, "go-single", nil)
+	dir := t.TempDir()
+	node := cluster.Nodes()[1]
+	pid := filepath.Join(dir, "pid")
 	t.Cleanup(func() {
 		text, _ := os.ReadFile(pid)
 		if n, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil {
@@ -102,7 +104,8 @@ func TestFaultByCommands(t *testing.T) {
 	signal(t, c.Process.Pid, syscall.SIGINT)
 	c.wait(t, 1)
 	rec := c.record(t, "one")
-	run, live := rec.Run, results.JoinPoints(rec.Points)
+	run := rec.Run
+	live := results.JoinPoints(rec.Points)
 	// The outage may begin before the command returns, and is then the first event.
 	injected := func(e results.LiveEvent) bool { return e.Message.Text == "fault injected: kill one (master)" }
 	if !slices.ContainsFunc(live.Events, injected) || !strings.Contains(c.stdout.String(), `"kind":"fault"`) ||

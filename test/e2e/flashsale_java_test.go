@@ -62,13 +62,15 @@ func startShopCluster(t *testing.T, p *profiles.Profile) string {
 	// Only the proxy authorizes: a Java broker that does so too gives the proxy's pops no message.
 	maps.Copy(p.Settings, map[string]string{"authenticationEnabled": "true", "autoCreateTopicEnable": "false"})
 	p.ProxySettings = map[string]string{"authorizationEnabled": "true"}
-	p.Access.AccessKey, p.Access.SecretKey = "root", "root-secret"
+	p.Access.AccessKey = "root"
+	p.Access.SecretKey = "root-secret"
 	cluster := harness.StartProfile(t, p, profiles.Options{})
 	client := remoting.NewClient(remoting.ClientOptions{
 		Timeout: harness.Timeout, Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"},
 	})
 	defer client.Close()
-	ctx, operator := t.Context(), admin.At(client, harness.Broker(cluster))
+	ctx := t.Context()
+	operator := admin.At(client, harness.Broker(cluster))
 	rights := []protocol.PolicyEntryInfo{{Resource: "Topic:orders", Actions: []string{"Pub", "Sub"}, Decision: "Allow"}}
 	errs := []error{operator.CreateTopic(ctx, &protocol.CreateTopicRequestHeader{
 		Topic: "orders", DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: 8, WriteQueueNums: 8, Perm: 6,

@@ -67,13 +67,15 @@ type totals struct {
 
 func totalsOf(r *results.Run) totals {
 	t := totals{map[string]int64{}, map[string]int64{}, map[string]int64{}, r.Ledger}
-	t.Ledger.Violations, t.Ledger.Groups = nil, nil
+	t.Ledger.Violations = nil
+	t.Ledger.Groups = nil
 	for _, p := range r.Phases {
 		for _, o := range p.Operations {
 			name := p.Name + " " + o.Group
 			switch o.Name {
 			case results.OpSend:
-				t.Planned[name], t.Acked[name] = o.Planned, o.Count
+				t.Planned[name] = o.Planned
+				t.Acked[name] = o.Count
 			case results.OpReceive:
 				t.Delivered[name] = o.Count
 			}
@@ -85,10 +87,12 @@ func totalsOf(r *results.Run) totals {
 // Four generators and one must send the same messages, and account for them in the same way.
 func TestGeneratorsEqualOne(t *testing.T) {
 	t.Parallel()
-	one, four := startSharedRun(t), startSharedRun(t, "--generators", "4")
+	one := startSharedRun(t)
+	four := startSharedRun(t, "--generators", "4")
 	one.wait(t, 0)
 	four.wait(t, 0)
-	want, got := &one.record(t, "one").Run, &four.record(t, "one").Run
+	want := &one.record(t, "one").Run
+	got := &four.record(t, "one").Run
 	if diff := cmp.Diff(totalsOf(want), totalsOf(got)); diff != "" {
 		t.Errorf("four generators and one differ (-one +four):\n%s", diff)
 	}

@@ -49,7 +49,8 @@ func TestKubernetesDryRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec, pod := generators.Spec, generators.Spec.Template.Spec
+	spec := generators.Spec
+	pod := generators.Spec.Template.Spec
 	for what, holds := range map[string]bool{
 		"kubectl is not run":       k.read("calls") == "",
 		"secrets are concealed":    len(secret.StringData) == 2 && !regexp.MustCompile(`hush|[A-Z2-7]{26}`).MatchString(c.stdout.String()),
@@ -206,7 +207,8 @@ func TestKubernetesLostPod(t *testing.T) {
 			c := k.quickRun(t, "10m")
 			c.start(t)
 			c.awaitLoad(t)
-			k.Pods, k.Fail = tt.pods, tt.fail
+			k.Pods = tt.pods
+			k.Fail = tt.fail
 			if err := errors.Join(k.save(), k.kill(tt.pod)); err != nil {
 				t.Fatal(err)
 			}

@@ -49,7 +49,9 @@ func (k *fakeCluster) command(t *testing.T, args ...string) *command {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { profiles.ReleasePort(profiles.RoleNameServer, port) })
-	k.Dir, k.Program, k.Port = t.TempDir(), harness.Program(t, "rmqbench"), strconv.Itoa(port)
+	k.Dir = t.TempDir()
+	k.Program = harness.Program(t, "rmqbench")
+	k.Port = strconv.Itoa(port)
 	if err := errors.Join(os.Symlink(self, k.path("kubectl")), k.save()); err != nil {
 		t.Fatal(err)
 	}

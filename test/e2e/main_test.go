@@ -47,7 +47,8 @@ func rmqbench(t *testing.T, args ...string) *command {
 		t.Fatal(err)
 	}
 	c := &command{Cmd: exec.Command(harness.Program(t, "rmqbench"), args...), dir: dir, stdout: new(harness.Output)}
-	c.Dir, c.Stdout = dir, c.stdout
+	c.Dir = dir
+	c.Stdout = c.stdout
 	c.Env = append(os.Environ(), "TMPDIR="+filepath.Join(dir, "tmp"))
 	return c
 }

@@ -54,7 +54,8 @@ func startProbe(t *testing.T, cluster profiles.Cluster) *probe {
 		for tick := time.Tick(10 * time.Millisecond); t.Context().Err() == nil; <-tick {
 			producer.Send(&driver.Message{Topic: "probe", Queue: -1, Body: []byte("probe"), Called: time.Now()})
 		}
-		_, _ = producer.Close(t.Context()), client.Close()
+		_ = producer.Close(t.Context())
+		_ = client.Close()
 	})
 	t.Cleanup(sending.Wait)
 	return p

@@ -53,7 +53,8 @@ func TestDashboardOnPrometheus(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(t)
-	begin, api := time.Now().Unix(), startPrometheus(t, c.process.Await(`http://(\S+)/metrics`)[1])
+	begin := time.Now().Unix()
+	api := startPrometheus(t, c.process.Await(`http://(\S+)/metrics`)[1])
 	variables := strings.NewReplacer("$workload", "w", "$run", ".*")
 	labelValues := regexp.MustCompile(`^label_values\((.*), (\w+)\)$`)
 	for _, m := range regexp.MustCompile(`"(?:expr|definition)": ("(?:[^"\\]|\\.)*")`).FindAllSubmatch(dashboard, -1) {

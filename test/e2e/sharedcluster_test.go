@@ -44,7 +44,8 @@ type sharedCluster struct {
 // checkSharedCluster runs the checks of TestSharedCluster, n at a time, for applications in the given states.
 func checkSharedCluster(t *testing.T, n int, c sharedCluster, states ...string) {
 	checks := map[string]func(*shop){"consent": (*shop).checkConsent, "leftovers": (*shop).checkLeftovers}
-	remoting, grpc := "--set provision=false --namesrv "+c.nameServer, "--endpoint "+c.endpoint
+	remoting := "--set provision=false --namesrv " + c.nameServer
+	grpc := "--endpoint " + c.endpoint
 	for _, state := range states {
 		for name, run := range map[string]neighborRun{
 			"client-go": {args: remoting},
@@ -90,7 +91,8 @@ func (s *shop) must(err error) {
 
 func (s *shop) open() {
 	name := strings.ReplaceAll(s.Name(), "/", "-") // client-go shares state by name within a process
-	s.topic, s.group = "orders-"+path.Base(s.Name()), "billing-"+name
+	s.topic = "orders-" + path.Base(s.Name())
+	s.group = "billing-" + name
 	var err error
 	s.admin, err = wire.NewAdmin(wire.Options{NameServers: []string{s.nameServer}})
 	s.must(err)
@@ -128,7 +130,10 @@ func (s *shop) startBilling() {
 		},
 	})
 	s.must(err)
-	s.Cleanup(func() { _, _ = member.Close(context.Background()), client.Close() })
+	s.Cleanup(func() {
+		_ = member.Close(context.Background())
+		_ = client.Close()
+	})
 	<-member.Ready()
 }
 
@@ -151,7 +156,8 @@ type neighborRun struct{ args, consumer string }
 // application is up before the run, down until after it, or joins late.
 func (s *shop) checkApplication(state string, n neighborRun) {
 	run := s.quickRun(n.args, "--yes", "--duration", "3m", "--set", fmt.Sprintf("consumers={%s: {%s}}", s.group, n.consumer))
-	code, reason := 1, "allowSharedGroups="+s.group
+	code := 1
+	reason := "allowSharedGroups=" + s.group
 	if state == "up" {
 		s.startBilling()
 	}
@@ -272,7 +278,8 @@ func (n *tenant) checkCleanup() {
 	for _, resource := range []string{"Topic:rmqbench-*", "Topic:%DLQ%rmqbench-*", "Group:rmqbench-*"} {
 		entries = append(entries, protocol.PolicyEntryInfo{Resource: resource, Actions: []string{"All"}, Decision: "Allow"})
 	}
-	ctx, policies := n.t.Context(), []protocol.PolicyInfo{{PolicyType: "Custom", Entries: entries}}
+	ctx := n.t.Context()
+	policies := []protocol.PolicyInfo{{PolicyType: "Custom", Entries: entries}}
 	n.must(n.broker().CreateUser(ctx, &protocol.UserInfo{Username: "bench", Password: "hush", UserType: "Normal"}))
 	n.must(n.broker().CreateACL(ctx, &protocol.ACLInfo{Subject: "User:bench", Policies: policies}))
 	n.must(n.broker().CreateGroup(ctx, new(protocol.NewSubscriptionGroupConfig(group))))

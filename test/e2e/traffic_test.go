@@ -68,7 +68,8 @@ func writeCertificate(t *testing.T, name string) {
 
 func TestClientCertificate(t *testing.T) {
 	t.Parallel()
-	trusted, stranger := filepath.Join(t.TempDir(), "trusted"), filepath.Join(t.TempDir(), "stranger")
+	trusted := filepath.Join(t.TempDir(), "trusted")
+	stranger := filepath.Join(t.TempDir(), "stranger")
 	writeCertificate(t, trusted)
 	writeCertificate(t, stranger)
 	settings := map[string]string{

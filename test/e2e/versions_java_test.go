@@ -19,7 +19,8 @@ func startVersion(t *testing.T, profile, version string) (*profiles.Profile, pro
 	t.Helper()
 	// With the timer, each request for a broker's state would scan the whole wheel.
 	p := harness.Profile(t, profile, map[string]string{"timerWheelEnable": "false"})
-	p.Java.Version, p.Java.Heap = version, "256m"
+	p.Java.Version = version
+	p.Java.Heap = "256m"
 	access, err := wire.NewAccess(p.Access.AccessKey, p.Access.SecretKey, false, "")
 	harness.Must(t, err)
 	return p, harness.StartProfile(t, p, profiles.Options{Admin: access})

@@ -74,7 +74,8 @@ func newReader(t *testing.T) *reader {
 // shell returns a shell for a block. If the block is a single command, bash replaces itself by it, so signals reach the command.
 func (r *reader) shell(script string) *exec.Cmd {
 	cmd := exec.Command("bash", "-eu", "-c", script)
-	cmd.Dir, cmd.Env = r.dir, r.env
+	cmd.Dir = r.dir
+	cmd.Env = r.env
 	return cmd
 }
 
@@ -116,7 +117,8 @@ func (r *reader) finish(p *harness.Process, codes []int) {
 	if _, exited := errors.AsType[*exec.ExitError](err); !exited {
 		harness.Must(r.t, err)
 	}
-	script, code := p.Args[len(p.Args)-1], p.ProcessState.ExitCode()
+	script := p.Args[len(p.Args)-1]
+	code := p.ProcessState.ExitCode()
 	r.t.Logf("$ %s%s(exit code %d)", script, p.Output, code)
 	if !slices.Contains(codes, code) {
 		r.t.Fatalf("exit code %d, want one of %v", code, codes)

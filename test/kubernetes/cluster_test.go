@@ -48,7 +48,8 @@ func startCluster(dir string, p programs) (*cluster, error) {
 		return nil, err
 	}
 	c.node = exec.Command("/proc/self/exe")
-	c.node.Dir, c.node.Stderr = dir, os.Stderr
+	c.node.Dir = dir
+	c.node.Stderr = os.Stderr
 	c.node.Env = []string{
 		nodeVariable + "=1", "HOME=" + dir, "LD_LIBRARY_PATH=" + p.libraries(), "PATH=" + p.path() + ":/usr/sbin:/usr/bin:/sbin:/bin",
 	}
@@ -86,7 +87,8 @@ func (c *cluster) file(name string) string { return filepath.Join(c.dir, name) }
 // kubectl returns a command with the rights of the cluster's administrator.
 func (c *cluster) kubectl(args ...string) *exec.Cmd {
 	cmd := exec.Command(c.programs.file("conda/bin/kubectl"), args...)
-	cmd.Dir, cmd.Env = c.dir, []string{"HOME=" + c.dir, "KUBECONFIG=admin.kubeconfig"}
+	cmd.Dir = c.dir
+	cmd.Env = []string{"HOME=" + c.dir, "KUBECONFIG=admin.kubeconfig"}
 	return cmd
 }
 

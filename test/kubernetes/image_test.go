@@ -38,7 +38,8 @@ func buildImage(dir string) (image, error) {
 	if err != nil {
 		return image{}, err
 	}
-	im, final := image{}, false
+	im := image{}
+	final := false
 	for line := range strings.Lines(strings.ReplaceAll(string(text), "\\\n", "")) {
 		instruction, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 		switch {
@@ -47,7 +48,8 @@ func buildImage(dir string) (image, error) {
 		case !final && instruction == "RUN":
 			script := regexp.MustCompile(`--mount=\S+`).ReplaceAllString(rest, "")
 			cmd := exec.Command("sh", "-c", strings.ReplaceAll(script, " /image/", ` "$IMAGE"/`))
-			cmd.Dir, cmd.Env = repository, append(os.Environ(), "IMAGE="+dir, "TARGETARCH="+runtime.GOARCH)
+			cmd.Dir = repository
+			cmd.Env = append(os.Environ(), "IMAGE="+dir, "TARGETARCH="+runtime.GOARCH)
 			_, err = output(cmd)
 		case !final || instruction == "" || instruction == "#":
 		case instruction == "COPY" && rest == "--from=build /image /":

@@ -78,7 +78,8 @@ func runNode() error {
 			return err
 		}
 		cmd := exec.Command(args[0], args[1:]...)
-		cmd.Stdout, cmd.Stderr = log, log
+		cmd.Stdout = log
+		cmd.Stderr = log
 		if err := cmd.Start(); err != nil {
 			return err
 		}

@@ -34,7 +34,8 @@ func installPrograms() (programs, error) {
 	}
 	sum := sha256.Sum256(fmt.Append(nil, condaPackages, debianPackages))
 	dir := filepath.Join(cache, "rmqbench", fmt.Sprintf("kubernetes-%x", sum[:4]))
-	complete, debian := filepath.Join(dir, "complete"), filepath.Join(dir, "debian")
+	complete := filepath.Join(dir, "complete")
+	debian := filepath.Join(dir, "debian")
 	if _, err := os.Stat(complete); err == nil {
 		return programs(dir), nil
 	}

@@ -27,7 +27,8 @@ var adminCases = []testCase{
 
 // testExisting matters on external systems, because a run deletes what its Admin says that it has created.
 func testExisting(f *fixture) {
-	group, p := f.setUp(driver.TypeNormal, driver.ConsumerConfig{}), f.newProducer(driver.ProducerConfig{})
+	group := f.setUp(driver.TypeNormal, driver.ConsumerConfig{})
+	p := f.newProducer(driver.ProducerConfig{})
 	m := f.join(group)
 	m.want(p.sendAll("consumed")...)
 	m.leave()
@@ -53,7 +54,8 @@ func testExisting(f *fixture) {
 }
 
 func testDelete(f *fixture) {
-	group, admin := f.setUp(driver.TypeNormal, driver.ConsumerConfig{}), f.admin.(driver.Provisioner)
+	group := f.setUp(driver.TypeNormal, driver.ConsumerConfig{})
+	admin := f.admin.(driver.Provisioner)
 	f.newProducer(driver.ProducerConfig{}).sendAll("m")
 	if f.keepsTopics {
 		if admin.DeleteGroup(f.Context(), group.Group) == nil || admin.DeleteTopic(f.Context(), f.topic) == nil {
@@ -143,11 +145,14 @@ func testRewind(byTime, online bool) func(*fixture) {
 			f.Fatal("the driver declares rewinds, and its admin client has none")
 		}
 		f.createTopic(1, driver.TypeNormal)
-		group, p := f.createGroup(driver.ConsumerConfig{}), f.newProducer(driver.ProducerConfig{})
-		m, bodies := f.join(group), p.sendAll("a", "b")
+		group := f.createGroup(driver.ConsumerConfig{})
+		p := f.newProducer(driver.ProducerConfig{})
+		m := f.join(group)
+		bodies := p.sendAll("a", "b")
 		time.Sleep(5 * time.Millisecond) // store times are whole milliseconds
 		third := m.want(append(bodies, p.sendAll("c", "d")...)...)["c"]
-		queue, to := driver.Queue{Broker: third.Broker, ID: third.Queue}, driver.Place{Offset: third.Offset}
+		queue := driver.Queue{Broker: third.Broker, ID: third.Queue}
+		to := driver.Place{Offset: third.Offset}
 		f.wantLag(group, 0) // before leaving: the last handler has been called, but a client may not have noted its result yet
 		if !online {
 			m.leave()

@@ -51,7 +51,11 @@ type command struct {
 func newRun(t *testing.T, workload, profile string, args ...string) *command {
 	program := harness.Program(t, "rmqbench")
 	c := &command{t: t, Cmd: exec.CommandContext(t.Context(), program, "run", "w.yaml", "--out", "out", "--profile", profile)}
-	c.Args, c.Dir, c.Stdout, c.Stderr, c.WaitDelay = append(c.Args, args...), t.TempDir(), &c.output, &c.output, 5*time.Second
+	c.Args = append(c.Args, args...)
+	c.Dir = t.TempDir()
+	c.Stdout = &c.output
+	c.Stderr = &c.output
+	c.WaitDelay = 5 * time.Second
 	c.Env = append(os.Environ(), "LC_MESSAGES=C", "TMPDIR="+filepath.Join(c.Dir, "tmp"), c.marker())
 	harness.Must(t, errors.Join(os.Mkdir(filepath.Join(c.Dir, "tmp"), 0o755), os.WriteFile(filepath.Join(c.Dir, "w.yaml"), []byte(workload), 0o600)))
 	return c
@@ -75,7 +79,8 @@ func (c *command) findProcesses() (left error) {
 // run checks the exit code, that the output has the texts but no password, and that nothing is left behind.
 func (c *command) run(code int, texts ...string) {
 	c.t.Helper()
-	err, output := c.Run(), c.output.String()
+	err := c.Run()
+	output := c.output.String()
 	if c.ProcessState.ExitCode() != code || strings.Contains(output, password) ||
 		slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(output, text) }) {
 		c.t.Fatalf("%v, want exit code %d and %q:\n%s", err, code, texts, output)
@@ -136,7 +141,8 @@ func TestPeerDoesNotStart(t *testing.T) {
 
 func TestPeerIsMissing(t *testing.T) {
 	eachPeer(t, func(t *testing.T, p *peer) {
-		c, hint := newRun(t, smokeWorkload, p.system+"-single"), "Java"
+		c := newRun(t, smokeWorkload, p.system+"-single")
+		hint := "Java"
 		if p.system == "rabbitmq" {
 			hint = "apt-get install rabbitmq-server"
 		}

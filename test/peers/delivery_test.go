@@ -37,11 +37,14 @@ var declineCases = []testCase{
 var errHandler = errors.New("the handler failed")
 
 func testContent(f *fixture) {
-	m, p := f.join(f.setUp(driver.TypeNormal, driver.ConsumerConfig{})), f.newProducer(driver.ProducerConfig{})
-	random, results := rand.NewChaCha8([32]byte{}), map[string]driver.Result{}
+	m := f.join(f.setUp(driver.TypeNormal, driver.ConsumerConfig{}))
+	p := f.newProducer(driver.ProducerConfig{})
+	random := rand.NewChaCha8([32]byte{})
+	results := map[string]driver.Result{}
 	var bodies []string
 	for i, size := range []int{1, 1 << 10, 300 << 10} {
-		body, n := make([]byte, size), strconv.Itoa(i)
+		body := make([]byte, size)
+		n := strconv.Itoa(i)
 		_, _ = random.Read(body)
 		bodies = append(bodies, string(body))
 		results[bodies[i]] = p.send(&driver.Message{
@@ -50,7 +53,9 @@ func testContent(f *fixture) {
 	}
 	got := m.want(bodies...)
 	for i, body := range bodies {
-		r, sent, n := got[body], results[body], strconv.Itoa(i)
+		r := got[body]
+		sent := results[body]
+		n := strconv.Itoa(i)
 		r.Body = nil
 		if r.Topic != f.topic || r.Tag != "tag"+n || r.Key != "key"+n || r.Identity != "id"+n || r.Broker != "broker-a" || r.Attempt != 0 {
 			f.Errorf("message %d: %+v", i, r)
@@ -63,8 +68,10 @@ func testContent(f *fixture) {
 
 // testConcurrentSends also checks that Close waits for the sends in flight.
 func testConcurrentSends(f *fixture) {
-	m, p := f.join(f.setUp(driver.TypeNormal, driver.ConsumerConfig{})), f.newProducer(driver.ProducerConfig{})
-	bodies, results := numbered("m", 48), make([]func() driver.Result, 48)
+	m := f.join(f.setUp(driver.TypeNormal, driver.ConsumerConfig{}))
+	p := f.newProducer(driver.ProducerConfig{})
+	bodies := numbered("m", 48)
+	results := make([]func() driver.Result, 48)
 	var senders sync.WaitGroup
 	for i, body := range bodies {
 		senders.Go(func() { results[i] = p.start(message(body)) })
@@ -87,7 +94,9 @@ func testGroups(f *fixture) {
 		shared.add(r)
 		return nil
 	}
-	first, second, other := f.start(pair), f.start(pair), f.join(f.createGroup(driver.ConsumerConfig{}))
+	first := f.start(pair)
+	second := f.start(pair)
+	other := f.join(f.createGroup(driver.ConsumerConfig{}))
 	await(f.T, "Ready", first.Ready())
 	await(f.T, "Ready", second.Ready())
 	bodies := f.newProducer(driver.ProducerConfig{}).sendAll(numbered("m", 20)...)
@@ -101,7 +110,8 @@ func testGroups(f *fixture) {
 }
 
 func testCloseCommits(f *fixture) {
-	group, p := f.setUp(driver.TypeNormal, driver.ConsumerConfig{}), f.newProducer(driver.ProducerConfig{})
+	group := f.setUp(driver.TypeNormal, driver.ConsumerConfig{})
+	p := f.newProducer(driver.ProducerConfig{})
 	first := f.join(group)
 	first.want(p.sendAll(numbered("early", 6)...)...)
 	first.leave()
@@ -185,7 +195,8 @@ func testDeclined(mode driver.Mode) func(*fixture) {
 	return func(f *fixture) {
 		f.createTopic(1, driver.TypeNormal)
 		c := f.createGroup(driver.ConsumerConfig{Mode: mode, MaxReconsume: 3})
-		declining, declined := c, make(chan struct{}, 100)
+		declining := c
+		declined := make(chan struct{}, 100)
 		declining.Handle = func(r *driver.Received) error {
 			if string(r.Body) != "foreign" {
 				return nil

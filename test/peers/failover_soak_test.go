@@ -53,7 +53,8 @@ func TestSoakPeerOrphans(t *testing.T) {
 		log, err := os.Create(filepath.Join(c.Dir, "output"))
 		harness.Must(t, err)
 		defer log.Close()
-		c.Stdout, c.Stderr = log, log
+		c.Stdout = log
+		c.Stderr = log
 		harness.Must(t, c.Start())
 		harness.Eventually(t, func() error {
 			output, _ := os.ReadFile(log.Name())

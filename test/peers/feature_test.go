@@ -33,7 +33,8 @@ var featureCases = []testCase{
 
 // testOrder checks that the messages of a key are handled one at a time and in order, also when one fails.
 func testOrder(f *fixture) {
-	group, p := f.setUp(driver.TypeFIFO, driver.ConsumerConfig{Mode: driver.Orderly}), f.newProducer(driver.ProducerConfig{})
+	group := f.setUp(driver.TypeFIFO, driver.ConsumerConfig{Mode: driver.Orderly})
+	p := f.newProducer(driver.ProducerConfig{})
 	var bodies []string
 	for _, n := range numbered("", 10) {
 		for queue, key := range []string{"a", "b"} {
@@ -42,7 +43,8 @@ func testOrder(f *fixture) {
 		}
 	}
 	var failed atomic.Bool
-	busy, handled := map[string]*atomic.Bool{"a": {}, "b": {}}, &inbox{t: f.T}
+	busy := map[string]*atomic.Bool{"a": {}, "b": {}}
+	handled := &inbox{t: f.T}
 	group.Handle = func(r *driver.Received) error {
 		if busy[r.Key].Swap(true) {
 			f.Errorf("%s is handled together with another message of its key", r.Body)
@@ -77,7 +79,8 @@ func testMode(mode driver.Mode) func(*fixture) {
 
 func testBroadcast(f *fixture) {
 	group := f.setUp(driver.TypeNormal, driver.ConsumerConfig{Broadcast: true})
-	first, second := f.join(group), f.join(group)
+	first := f.join(group)
+	second := f.join(group)
 	bodies := f.newProducer(driver.ProducerConfig{}).sendAll(numbered("m", 6)...)
 	first.want(bodies...)
 	second.want(bodies...)
@@ -87,7 +90,8 @@ func testBroadcast(f *fixture) {
 func testFilter(c driver.ConsumerConfig) func(*fixture) {
 	return func(f *fixture) {
 		f.createTopic(1, driver.TypeNormal)
-		m, p := f.join(f.createGroup(c)), f.newProducer(driver.ProducerConfig{})
+		m := f.join(f.createGroup(c))
+		p := f.newProducer(driver.ProducerConfig{})
 		p.sendAll("plain")
 		for _, color := range [][2]string{{"blue", "cold"}, {"redwood", "dark"}, {"red", "warm"}, {"rose", "warm"}} {
 			p.send(&driver.Message{Body: []byte(color[0]), Queue: -1, Tag: color[0], Properties: []driver.Property{{Name: "shade", Value: color[1]}}})
@@ -99,7 +103,8 @@ func testFilter(c driver.ConsumerConfig) func(*fixture) {
 }
 
 func testBatch(f *fixture) {
-	m, bodies := f.join(f.setUp(driver.TypeNormal, driver.ConsumerConfig{})), numbered("m", 3)
+	m := f.join(f.setUp(driver.TypeNormal, driver.ConsumerConfig{}))
+	bodies := numbered("m", 3)
 	batch := &driver.Message{Queue: -1}
 	for _, body := range bodies {
 		batch.Batch = append(batch.Batch, driver.Item{Body: []byte(body), Tag: "tag" + body, Key: "key" + body})
@@ -137,13 +142,16 @@ func testCompression(c workloads.Compression) func(*fixture) {
 // testDelay delays a message by a second. It allows for the precision of a timer, and has no upper bound.
 func testDelay(delay func(*driver.Message)) func(*fixture) {
 	return func(f *fixture) {
-		group, arrivals := f.setUp(driver.TypeDelay, driver.ConsumerConfig{}), make(chan time.Time, 16)
+		group := f.setUp(driver.TypeDelay, driver.ConsumerConfig{})
+		arrivals := make(chan time.Time, 16)
 		group.Handle = func(*driver.Received) error {
 			arrivals <- time.Now()
 			return nil
 		}
 		f.join(group)
-		p, m, sent := f.newProducer(driver.ProducerConfig{}), message("m"), time.Now()
+		p := f.newProducer(driver.ProducerConfig{})
+		m := message("m")
+		sent := time.Now()
 		delay(m)
 		p.send(m)
 		if took := await(f.T, "the message", arrivals).Sub(sent); took < 800*time.Millisecond {
@@ -153,7 +161,8 @@ func testDelay(delay func(*driver.Message)) func(*fixture) {
 }
 
 func testTransactions(f *fixture) {
-	m, p := f.join(f.setUp(driver.TypeTransaction, driver.ConsumerConfig{})), f.newProducer(driver.ProducerConfig{Transaction: true})
+	m := f.join(f.setUp(driver.TypeTransaction, driver.ConsumerConfig{}))
+	p := f.newProducer(driver.ProducerConfig{Transaction: true})
 	send := func(body string, now, later driver.TxAction) {
 		p.send(&driver.Message{Body: []byte(body), Queue: -1, Transaction: now, Check: later})
 	}
@@ -179,7 +188,9 @@ func testPriorities(f *fixture) {
 	if f.lacks(workloads.PopMode).IsZero() {
 		c.Mode = driver.Pop // RocketMQ has priorities only there
 	}
-	witness, group, p := f.createGroup(c), f.createGroup(c), f.newProducer(driver.ProducerConfig{})
+	witness := f.createGroup(c)
+	group := f.createGroup(c)
+	p := f.newProducer(driver.ProducerConfig{})
 	for _, priority := range []uint8{1, 8, 5} {
 		p.send(&driver.Message{Body: []byte{'0' + priority}, Queue: -1, HasPriority: true, Priority: priority})
 	}
@@ -205,7 +216,8 @@ func testTopicCount(f *fixture) {
 		}
 	}
 	group := f.setUp(driver.TypeNormal, driver.ConsumerConfig{})
-	m, p := f.join(group), f.newProducer(driver.ProducerConfig{})
+	m := f.join(group)
+	p := f.newProducer(driver.ProducerConfig{})
 	for i, topic := range group.Topics() {
 		p.send(&driver.Message{Body: []byte(topic), Queue: -1, TopicIndex: int32(i)})
 	}

@@ -85,7 +85,8 @@ func testLostResponse(cut bool) func(*fixture) {
 				f.relay.set(down)
 				f.relay.set(open)
 			}
-			r, resends := result(), int(p.resends.Load())
+			r := result()
+			resends := int(p.resends.Load())
 			f.relay.set(open)
 			p.awaitAck()
 			switch n := len(passed()); {
@@ -121,7 +122,8 @@ func testFrozen(f *fixture) {
 // testUnreachable checks that a failed send is not kept for later, and that producers and members reconnect.
 func testUnreachable(f *fixture) {
 	f.createTopic(1, driver.TypeNormal)
-	member, p := f.join(f.createGroup(driver.ConsumerConfig{})), f.connectedProducer(sendTimeout)
+	member := f.join(f.createGroup(driver.ConsumerConfig{}))
+	p := f.connectedProducer(sendTimeout)
 	member.want("probe")
 	f.relay.set(down)
 	m, passed := f.watched()

@@ -76,7 +76,8 @@ func (r *relay) set(state linkState) {
 func (r *relay) watch(needle string) func() []time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.needle, r.found = []byte(needle), nil
+	r.needle = []byte(needle)
+	r.found = nil
 	return func() []time.Time {
 		r.mu.Lock()
 		defer r.mu.Unlock()

@@ -78,9 +78,11 @@ func runOnRefbroker(t *testing.T, s subject, viaProxy bool, newDriver func(addre
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: viaProxy, Network: network, Broker: refbrokerSettings})
 	harness.Must(t, err)
 	t.Cleanup(func() { harness.Must(t, c.Stop()) })
-	address, sendsTo := c.NameServer(), c.Brokers()[0].Addr
+	address := c.NameServer()
+	sendsTo := c.Brokers()[0].Addr
 	if viaProxy {
-		address, sendsTo = c.Proxy(), c.Proxy()
+		address = c.Proxy()
+		sendsTo = c.Proxy()
 	}
 	r, _ := network.relays.Load(sendsTo)
 	s.relay = r.(*relay)

@@ -106,9 +106,11 @@ func (p *peer) start(t *testing.T) (*relay, profiles.Cluster) {
 	harness.Must(t, err)
 	profile.Access = profiles.Access{AccessKey: user, SecretKey: password}
 	if profile.Kind == profiles.Java {
-		profile.Java.Heap, profile.Java.Options = smallHeap, harness.QuickJVM
+		profile.Java.Heap = smallHeap
+		profile.Java.Options = harness.QuickJVM
 	}
-	r, options := newRelay(t), profiles.Options{}
+	r := newRelay(t)
+	options := profiles.Options{}
 	if p.settings != nil {
 		options.Overrides = p.settings(r.address())
 	}

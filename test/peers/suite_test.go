@@ -174,7 +174,9 @@ func (f *fixture) createTopic(queues int, accepts driver.MessageType) {
 // createGroup creates a group for the members that c describes, and returns their complete configuration.
 func (f *fixture) createGroup(c driver.ConsumerConfig) driver.ConsumerConfig {
 	f.Helper()
-	c.Topic, c.TopicCount, c.Threads = f.topic, f.topicCount, 4
+	c.Topic = f.topic
+	c.TopicCount = f.topicCount
+	c.Threads = 4
 	if c.MaxReconsume == 0 {
 		c.MaxReconsume = 16
 	}
@@ -232,8 +234,13 @@ func (f *fixture) newProducer(c driver.ProducerConfig) (p *producer) {
 
 func (f *fixture) tryProducer(c driver.ProducerConfig) (_ *producer, err error) {
 	p := &producer{f: f}
-	c.Group, c.Instance, c.Topic, c.TopicCount = nextName("producers"), nextName("producer"), f.topic, f.topicCount
-	c.MaxInFlight, c.MaxSend, c.DelayLevels = 64, 1<<20, []time.Duration{0, time.Second}
+	c.Group = nextName("producers")
+	c.Instance = nextName("producer")
+	c.Topic = f.topic
+	c.TopicCount = f.topicCount
+	c.MaxInFlight = 64
+	c.MaxSend = 1 << 20
+	c.DelayLevels = []time.Duration{0, time.Second}
 	if c.Timeout == 0 {
 		c.Timeout = harness.Timeout
 	}
@@ -274,8 +281,10 @@ func message(body string) *driver.Message { return &driver.Message{Body: []byte(
 // start sends a message, and returns a function that waits for its result.
 func (p *producer) start(m *driver.Message) func() driver.Result {
 	c := &call{result: make(chan driver.Result, 1)}
-	m.Topic, m.Token = workloads.TopicNames(p.f.topic, p.f.topicCount)[m.TopicIndex], c
-	m.Intended, m.Called = time.Now(), time.Now()
+	m.Topic = workloads.TopicNames(p.f.topic, p.f.topicCount)[m.TopicIndex]
+	m.Token = c
+	m.Intended = time.Now()
+	m.Called = time.Now()
 	p.pending.Add(1)
 	p.Send(m)
 	return func() driver.Result {
@@ -360,7 +369,8 @@ type member struct {
 // start starts a member. A message is in its inbox before c.Handle, which may be nil, is called.
 func (f *fixture) start(c driver.ConsumerConfig) *member {
 	f.Helper()
-	m, handle := &member{inbox: &inbox{t: f.T}}, c.Handle
+	m := &member{inbox: &inbox{t: f.T}}
+	handle := c.Handle
 	c.Instance, c.Handle = nextName("member"), func(r *driver.Received) error {
 		m.add(r)
 		if handle != nil {

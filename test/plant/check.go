@@ -39,7 +39,8 @@ func (s *scenario) expected(b *groundTruth) results.Ledger {
 	if s.fault.anomaly == swap {
 		l.OutOfOrder = int64(len(b.Reordered))
 	}
-	l.UnknownReceived, l.Resent = l.Unknown, int64(b.Resends)
+	l.UnknownReceived = l.Unknown
+	l.Resent = int64(b.Resends)
 	if s.fault.anomaly == loseAck { // every attempt is stored
 		l.Copies = l.Resent
 	}
@@ -71,7 +72,8 @@ func (s *scenario) diff(r *report) []string {
 
 // diffCounts lists the differences in the ledger.
 func (s *scenario) diffCounts(r *report) (out []string) {
-	got, want := &r.run.Ledger, s.expected(&r.truth)
+	got := &r.run.Ledger
+	want := s.expected(&r.truth)
 	for _, c := range []struct {
 		name      string
 		got, want int64
@@ -96,7 +98,8 @@ func (s *scenario) diffCounts(r *report) (out []string) {
 // diffRejections checks the number and times of the reported rejections. The report's times count from the start
 // of the schedule, and the target's from the first send.
 func (s *scenario) diffRejections(r *report) []string {
-	planted, code := int64(0), int32(rejectionCode)
+	planted := int64(0)
+	code := int32(rejectionCode)
 	if s.fault.anomaly == reject {
 		planted = int64(r.truth.Attempts)
 	}
@@ -111,7 +114,8 @@ func (s *scenario) diffRejections(r *report) []string {
 		return []string{fmt.Sprintf("%d kinds of rejections, %d rejections planted: %+v", len(r.run.Rejections), planted, r.run.Rejections)}
 	}
 	got := r.run.Rejections[0]
-	first, last := time.Duration(got.First)*time.Millisecond, time.Duration(got.Last)*time.Millisecond
+	first := time.Duration(got.First) * time.Millisecond
+	last := time.Duration(got.Last) * time.Millisecond
 	if got.Code != code || got.Kind != rejectionKind || got.Remark != rejectionRemark || got.Count != planted {
 		return []string{fmt.Sprintf("rejections: reported %+v, planted %d of code %d, %s", got, planted, code, rejectionRemark)}
 	}
@@ -232,7 +236,8 @@ func (q *queue) findAnomalies(found map[string][]position) {
 		if q.slots[e.offset].lost {
 			add(results.KindDisappeared, e.offset)
 		}
-		previous, next = e.offset, max(next, e.offset+1)
+		previous = e.offset
+		next = max(next, e.offset+1)
 	}
 	for _, e := range q.history.acked {
 		if at := servedAt[e.id]; len(at) > 0 && !slices.Contains(at, e.offset) {
@@ -244,7 +249,8 @@ func (q *queue) findAnomalies(found map[string][]position) {
 // canCheck reports whether the run must have made a consistency check.
 func (s *scenario) canCheck(check string, r *report) bool {
 	plan := s.plan()
-	consumed, delayed := len(plan.Consumers) > 0, plan.Producers[0].Delay.Share > 0
+	consumed := len(plan.Consumers) > 0
+	delayed := plan.Producers[0].Delay.Share > 0
 	if r.overGRPC() && check != results.KindDisappeared { // acknowledgements name no queue, and consumers pop
 		return consumed && check == results.KindOffsetConflict
 	}
@@ -266,7 +272,8 @@ func (s *scenario) canCheck(check string, r *report) bool {
 // diffConsistency checks the reported anomalies against the history.
 func (s *scenario) diffConsistency(r *report) (out []string) {
 	for _, check := range results.ConsistencyChecks {
-		got, want := r.run.Ledger.Count(check), r.truth.Anomalies[check]
+		got := r.run.Ledger.Count(check)
+		want := r.truth.Anomalies[check]
 		if check == results.KindSkippedOffset && r.driver != wire.Name { // client-go sees only permanent skips
 			want = slices.DeleteFunc(slices.Clone(want), func(p position) bool {
 				return slices.Contains(r.truth.Anomalies[results.KindBackwardStep], p)
@@ -304,7 +311,8 @@ func (s *scenario) consistencyCells(r *report) []string {
 	want := r.truth.Anomalies[s.check]
 	cells := []string{fmt.Sprint(len(want)), "not checked", none}
 	if got := r.run.Ledger.Count(s.check); got != nil && (!r.overGRPC() || s.check == results.KindDisappeared) {
-		cells[1], cells[2] = fmt.Sprint(*got), "wrong"
+		cells[1] = fmt.Sprint(*got)
+		cells[2] = "wrong"
 		if slices.Equal(r.named(s.check), want) {
 			cells[2] = "exact"
 		}

@@ -164,7 +164,8 @@ func (t *target) applyFault(w *pendingSend, q *queue, m protocol.Message, id mes
 		w.reply(q, int64(len(q.slots)))
 	case overtake, vanish:
 		offset := q.reserve()
-		q.slots[offset].late, q.slots[offset].once = t.fault.anomaly == overtake, t.fault.anomaly == vanish
+		q.slots[offset].late = t.fault.anomaly == overtake
+		q.slots[offset].once = t.fault.anomaly == vanish
 		q.fill(offset, m, false)
 		w.reply(q, offset)
 	case loseAck:

@@ -40,7 +40,8 @@ func (o outage) Fault(context.Context, faults.Fault) (load.Effect, error) {
 	slots := o.t.queue(topicName, 1).slots
 	for i := max(0, len(slots)-goneMessages); i < len(slots); i++ {
 		if id, ok := messageOf(slots[i].Body); ok {
-			slots[i].lost, o.gone[id] = true, int64(i)
+			slots[i].lost = true
+			o.gone[id] = int64(i)
 		}
 	}
 	at := time.Now()

@@ -22,14 +22,26 @@ func TestFindsWhatWasPlantedOverGRPC(t *testing.T) {
 		case "nothing", "corrupt content":
 			continue
 		case "stall": // 400 ms at 1 s, in 2 s; the gap between two sends must be less than the tolerance of 4 ms
-			s.rate, s.length = 400, 2*time.Second
+			s.rate = 400
+			s.length = 2 * time.Second
 			s.percentiles = []expectedPercentile{{"p90", percentile(90, 400*time.Millisecond, 400*time.Millisecond, s.length)}}
 		case "rejection burst":
-			s.rate, s.length, s.fault.first, s.fault.last = 200, time.Second, 100, 111
+			s.rate = 200
+			s.length = time.Second
+			s.fault.first = 100
+			s.fault.last = 111
 		case "duplicate": // the last copy is stored 1.4 s after the start, and the run must not have ended by then
-			s.rate, s.length, s.fault.first, s.fault.last, s.fault.every = 200, 3*time.Second, 0, 83, 7
+			s.rate = 200
+			s.length = 3 * time.Second
+			s.fault.first = 0
+			s.fault.last = 83
+			s.fault.every = 7
 		default:
-			s.rate, s.length, s.fault.first, s.fault.last, s.fault.every = 200, time.Second, 0, 83, 7
+			s.rate = 200
+			s.length = time.Second
+			s.fault.first = 0
+			s.fault.last = 83
+			s.fault.every = 7
 		}
 		for _, name := range grpcDrivers {
 			if harness.Race() && name == clientgrpc.Name {
@@ -48,7 +60,8 @@ func (s *scenario) testOverGRPC(t *testing.T, name string) {
 		if stall := stopMeter(); err != nil { // the official client's first requests time out after 3 s
 			return []string{err.Error()}, stall
 		}
-		diffs, stall := s.diffCounts(r), r.stall
+		diffs := s.diffCounts(r)
+		stall := r.stall
 		if s.op != "" {
 			diffs = append(diffs, s.diffLatencies(r, 2*hops*r.stall+20*time.Millisecond)...)
 		} else {

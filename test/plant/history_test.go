@@ -47,7 +47,8 @@ func (s *scenario) testConsistency(t *testing.T, name string) {
 	planted := len(r.truth.Anomalies[s.check])
 	want := results.Threshold{Expression: s.check + " == 0", Actual: fmt.Sprint(planted)}
 	if !s.canCheck(s.check, r) {
-		want.Actual, want.Open = "not measured", true
+		want.Actual = "not measured"
+		want.Open = true
 	}
 	isWanted := func(got results.Threshold) bool {
 		return got.Expression == want.Expression && got.Actual == want.Actual && got.State() == want.State()

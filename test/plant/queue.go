@@ -46,9 +46,13 @@ func (q *queue) reserve() int64 {
 
 // fill puts a message into a slot.
 func (q *queue) fill(offset int64, m protocol.Message, lost bool) {
-	m.Topic, m.QueueID, m.QueueOffset = q.topic, q.number, offset
+	m.Topic = q.topic
+	m.QueueID = q.number
+	m.QueueOffset = offset
 	m.PhysicalOffset = offset<<16 | int64(q.number)
-	m.BornHost, m.StoreHost, m.StoreTimestamp = host, host, time.Now().UnixMilli()
+	m.BornHost = host
+	m.StoreHost = host
+	m.StoreTimestamp = time.Now().UnixMilli()
 	q.slots[offset] = slot{Message: m, filled: true, lost: lost, late: q.slots[offset].late, once: q.slots[offset].once}
 }
 
@@ -81,12 +85,14 @@ func (q *queue) serve(r *remoting.Request, h *protocol.PullMessageRequestHeader,
 	resp := &protocol.Command{Header: header, Body: q.read(h, &header.NextBeginOffset)}
 	switch {
 	case h.QueueOffset < 0 || h.QueueOffset > end:
-		resp.Status, header.NextBeginOffset = protocol.RespPullOffsetMoved, min(max(0, h.QueueOffset), end)
+		resp.Status = protocol.RespPullOffsetMoved
+		header.NextBeginOffset = min(max(0, h.QueueOffset), end)
 	case len(resp.Body) > 0:
 	case h.SysFlag&protocol.PullSuspend == 0 && header.NextBeginOffset > h.QueueOffset:
 		resp.Status = protocol.RespPullRetryImmediately
 	case expired:
-		resp.Status, header.NextBeginOffset = protocol.RespPullNotFound, h.QueueOffset
+		resp.Status = protocol.RespPullNotFound
+		header.NextBeginOffset = h.QueueOffset
 	default:
 		return false
 	}

@@ -68,7 +68,8 @@ func (t *target) newDriver(name string) (driver.Driver, error) {
 }
 
 func (r rig) Close() {
-	_, _ = r.admin.Close(), r.driver.Close()
+	_ = r.admin.Close()
+	_ = r.driver.Close()
 	r.target.Close()
 }
 

@@ -54,7 +54,8 @@ func latencyScenarios(short bool) []scenario {
 	if short {
 		scale, rate = 1, 500
 	}
-	once, whole := scale*400*time.Millisecond, scale*4*time.Second
+	once := scale * 400 * time.Millisecond
+	whole := scale * 4 * time.Second
 	const every, period = 500 * time.Millisecond, 5 * time.Second
 	const slow = 200 * time.Millisecond
 	warming := scale * time.Second
@@ -131,7 +132,8 @@ func consistencyScenarios() []scenario {
 	}
 	conflict := of("offset conflict", "two messages acknowledged at one offset", results.KindOffsetConflict, overwrite)
 	skipped := of("skipped offset", "left out of the pull response", results.KindSkippedOffset, lose)
-	conflict.kind, skipped.kind = results.KindLost, results.KindLost
+	conflict.kind = results.KindLost
+	skipped.kind = results.KindLost
 	return []scenario{
 		of("offset mismatch", "acknowledged with a wrong offset", results.KindOffsetMismatch, misreport),
 		conflict,

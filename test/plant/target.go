@@ -234,7 +234,8 @@ func (t *target) notify(group string) {
 }
 
 func (t *target) unregister(r *remoting.Request, h *protocol.UnregisterClientRequestHeader) {
-	group, client := h.ConsumerGroup, h.ClientID
+	group := h.ConsumerGroup
+	client := h.ClientID
 	replyOK(r)
 	if t.members[group][client] != nil {
 		delete(t.members[group], client)

@@ -41,7 +41,8 @@ func TestSoakAbuse(t *testing.T) {
 		a.observe(func() {
 			var senders sync.WaitGroup
 			var next atomic.Int64
-			c, began := a.newClient(), time.Now()
+			c := a.newClient()
+			began := time.Now()
 			for range 64 {
 				senders.Go(func() {
 					for i := int(next.Add(1) - 1); i < 2*wideQueues && !t.Failed(); i = int(next.Add(1) - 1) {
@@ -85,7 +86,8 @@ type abusedBroker struct {
 }
 
 func startAbusedBroker(t *testing.T) *abusedBroker {
-	dir, port := t.TempDir(), harness.BrokerPort(t)
+	dir := t.TempDir()
+	port := harness.BrokerPort(t)
 	conf := filepath.Join(dir, "broker.conf")
 	settings := fmt.Sprintf("brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=%d\nstorePathRootDir=%s\nnamesrvAddr=%s\n"+
 		"enablePropertyFilter=true\n", port, filepath.Join(dir, "store"), goNameServer(t))
@@ -140,7 +142,8 @@ func (a *abusedBroker) observe(abuse func()) {
 			}
 		}
 	})
-	c, offset := a.newClient(), int64(1)
+	c := a.newClient()
+	offset := int64(1)
 	observers.Go(func() {
 		for last := false; !last; offset++ {
 			time.Sleep(20 * time.Millisecond)
@@ -157,7 +160,8 @@ func (a *abusedBroker) observe(abuse func()) {
 					}
 				}
 			}
-			slowestSend, slowestPull = max(slowestSend, sent.Sub(began)), max(slowestPull, time.Since(sent))
+			slowestSend = max(slowestSend, sent.Sub(began))
+			slowestPull = max(slowestPull, time.Since(sent))
 			if err != nil {
 				a.t.Errorf("the well-behaved client: %v", err)
 				return
@@ -180,7 +184,8 @@ func (a *abusedBroker) repeat(ctx context.Context, name string, inFlight int, re
 		var next, accepted atomic.Int64
 		var senders sync.WaitGroup
 		var rejection atomic.Pointer[error]
-		c, countRejected := a.newClient(), sync.OnceFunc(func() { a.rejected.Add(1) })
+		c := a.newClient()
+		countRejected := sync.OnceFunc(func() { a.rejected.Add(1) })
 		for range inFlight {
 			senders.Go(func() {
 				for ctx.Err() == nil {
@@ -319,7 +324,8 @@ func createTopics(prefix string, first, n int, queues int32) *protocol.Command {
 	var list protocol.TopicConfigList
 	for i := range n {
 		c := protocol.NewTopicConfig(prefix + strconv.Itoa(first+i))
-		c.ReadQueueNums, c.WriteQueueNums = queues, queues
+		c.ReadQueueNums = queues
+		c.WriteQueueNums = queues
 		list.TopicConfigList = append(list.TopicConfigList, c)
 	}
 	return withJSON(protocol.CodeUpdateAndCreateTopicList, &list)
@@ -352,6 +358,7 @@ func pullFrom(group, topic string, queue int32, offset int64, tags string) *prot
 // longPoll lets the broker hold a pull.
 func longPoll(pull *protocol.Command) *protocol.Command {
 	h := pull.Header.(*protocol.PullMessageRequestHeader)
-	h.SysFlag, h.SuspendTimeoutMillis = h.SysFlag|protocol.PullSuspend, 30_000
+	h.SysFlag = h.SysFlag | protocol.PullSuspend
+	h.SuspendTimeoutMillis = 30_000
 	return pull
 }

@@ -136,7 +136,8 @@ func (n *node) readUnits(all []record, topic string, queue int32, extent protoco
 		if !ok || u.PhysicSize != all[i].StoreSize {
 			n.t.Errorf("%s broker: unit of %v is %+v", n, &all[i], u)
 		}
-		all[i].Tags, all[i].Ext = u.TagsCode, u.ExtendDataJSON+u.BitMap+u.Msg
+		all[i].Tags = u.TagsCode
+		all[i].Ext = u.ExtendDataJSON + u.BitMap + u.Msg
 	}
 }
 

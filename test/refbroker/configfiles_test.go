@@ -199,7 +199,8 @@ func (n *node) settings() map[string]any {
 		Delays:  withoutZeros(query[protocol.DelayOffsetTable](n, protocol.CodeGetAllDelayOffset).OffsetTable),
 		Modes:   query[protocol.MessageRequestModeTable](n, protocol.CodeGetAllMessageRequestMode),
 	}
-	s.Groups.DataVersion, s.Offsets.DataVersion = protocol.DataVersion{}, nil
+	s.Groups.DataVersion = protocol.DataVersion{}
+	s.Offsets.DataVersion = nil
 	text, err := json.Marshal(s)
 	if err != nil {
 		n.t.Fatal(err)
@@ -255,13 +256,23 @@ func (n *node) fillTopics() {
 
 func (n *node) fillGroups() {
 	n.t.Helper()
-	exponential, customized, odd := protocol.NewSubscriptionGroupConfig("Exponential"), protocol.NewSubscriptionGroupConfig("Customized"), protocol.NewSubscriptionGroupConfig("Odd")
+	exponential := protocol.NewSubscriptionGroupConfig("Exponential")
+	customized := protocol.NewSubscriptionGroupConfig("Customized")
+	odd := protocol.NewSubscriptionGroupConfig("Odd")
 	exponential.GroupRetryPolicy = protocol.GroupRetryPolicy{Type: "EXPONENTIAL",
 		ExponentialRetryPolicy: &protocol.ExponentialRetryPolicy{Initial: 10, Max: 1000, Multiplier: 3}}
 	customized.GroupRetryPolicy = protocol.GroupRetryPolicy{Type: "CUSTOMIZED", CustomizedRetryPolicy: &protocol.CustomizedRetryPolicy{Next: []int64{7, 8, 9}}}
-	odd.ConsumeEnable, odd.ConsumeFromMinEnable, odd.ConsumeBroadcastEnable, odd.ConsumeMessageOrderly = false, false, false, true
-	odd.RetryQueueNums, odd.RetryMaxTimes, odd.BrokerID, odd.WhichBrokerWhenConsumeSlowly = 2, 3, 4, 5
-	odd.NotifyConsumerIDsChangedEnable, odd.GroupSysFlag, odd.ConsumeTimeoutMinute = false, 6, 7
+	odd.ConsumeEnable = false
+	odd.ConsumeFromMinEnable = false
+	odd.ConsumeBroadcastEnable = false
+	odd.ConsumeMessageOrderly = true
+	odd.RetryQueueNums = 2
+	odd.RetryMaxTimes = 3
+	odd.BrokerID = 4
+	odd.WhichBrokerWhenConsumeSlowly = 5
+	odd.NotifyConsumerIDsChangedEnable = false
+	odd.GroupSysFlag = 6
+	odd.ConsumeTimeoutMinute = 7
 	odd.SubscriptionDataSet = []protocol.SimpleSubscriptionData{{Topic: plainTopic, ExpressionType: "TAG", Expression: "TagA || TagB", Version: 1}}
 	for _, g := range []protocol.SubscriptionGroupConfig{exponential, customized, odd, protocol.NewSubscriptionGroupConfig(retryGroup)} {
 		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})

@@ -47,7 +47,8 @@ func TestSoakJavaBrokersUnderGoControllers(t *testing.T) {
 			}
 		}
 	})
-	first, second := g.newBroker(), g.newBroker()
+	first := g.newBroker()
+	second := g.newBroker()
 	g.start(first)
 	g.await("a first master", func(r *protocol.ReplicasInfo) bool { return r.MasterAddress == first })
 	g.start(second)

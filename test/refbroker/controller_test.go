@@ -100,7 +100,8 @@ func (r *replica) invoke(t *testing.T, controller string, code protocol.RequestC
 func controllerTranscript(t *testing.T, a *mqadmin, addr string) {
 	t.Helper()
 	all := func(words ...string) []string { return words }
-	one, two := newReplica(t, addr, 1), newReplica(t, addr, 2)
+	one := newReplica(t, addr, 1)
+	two := newReplica(t, addr, 2)
 	one.invoke(t, addr, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: replicaName, BrokerID: 1}, nil)
 	one.invoke(t, addr, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequestHeader{BrokerName: replicaName, MasterBrokerID: 1, MasterEpoch: 1},
 		&protocol.SyncStateSet{SyncStateSet: []int64{1, 2}, SyncStateSetEpoch: 1})

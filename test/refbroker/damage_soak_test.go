@@ -62,7 +62,8 @@ func (a damageTally) failed() bool { return a.lost+a.damaged+a.operator+a.outOfS
 // runDamageRounds runs the rounds that begin within a time limit, and prints a table. A failed round is followed by a new
 // group, so that its damage is not counted again.
 func runDamageRounds(t *testing.T, java bool, limit time.Duration) (total damageTally) {
-	began, byKind := time.Now(), map[string]damageTally{}
+	began := time.Now()
+	byKind := map[string]damageTally{}
 	more := func() bool { return total.rounds < *damageRounds && time.Since(began) < limit }
 	for ok := true; ok && more(); {
 		ok = t.Run(fmt.Sprint("from round ", *damageFrom+total.rounds), func(t *testing.T) {
@@ -70,7 +71,8 @@ func runDamageRounds(t *testing.T, java bool, limit time.Duration) (total damage
 			for result := (damageTally{}); !result.failed() && more(); {
 				plan := planDamage(*damageFrom + total.rounds)
 				result = g.runRound(plan)
-				total, byKind[plan.String()] = total.plus(result), byKind[plan.String()].plus(result)
+				total = total.plus(result)
+				byKind[plan.String()] = byKind[plan.String()].plus(result)
 			}
 		})
 	}
@@ -241,7 +243,8 @@ func newDamageGroup(t *testing.T, java bool) *damageGroup {
 }
 
 func (g *damageGroup) runRound(p damagePlan) damageTally {
-	began, result := time.Now(), damageTally{rounds: 1}
+	began := time.Now()
+	result := damageTally{rounds: 1}
 	for range messagesPerRound {
 		harness.Eventually(g.t, func() error { return g.send(p.random) })
 	}
@@ -409,7 +412,8 @@ func (g *damageGroup) send(random *rand.Rand) error {
 	}
 	var ack protocol.SendMessageResponseHeader
 	harness.Must(g.t, ack.Decode(resp.Fields))
-	sent.acked, sent.QueueOffset = true, ack.QueueOffset
+	sent.acked = true
+	sent.QueueOffset = ack.QueueOffset
 	sent.PhysicalOffset, err = strconv.ParseInt(ack.MsgID[len(ack.MsgID)-16:], 16, 64)
 	return err
 }
@@ -431,11 +435,14 @@ func (s *sentMessage) matches(m *protocol.Message) bool {
 func (g *damageGroup) readAll() (lost, damaged int) {
 	deadline := time.Now().Add(stallTimeout)
 	for queue := range int32(damageQueues) {
-		missing, end := map[*sentMessage]bool{}, int64(0)
+		missing := map[*sentMessage]bool{}
+		end := int64(0)
 		byOffset := map[int64]*sentMessage{}
 		for _, s := range g.sent {
 			if s.acked && s.QueueID == queue {
-				missing[s], byOffset[s.QueueOffset], end = true, s, max(end, s.QueueOffset+1)
+				missing[s] = true
+				byOffset[s.QueueOffset] = s
+				end = max(end, s.QueueOffset+1)
 			}
 		}
 		for at := int64(0); at < end; {

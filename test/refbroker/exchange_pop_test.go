@@ -87,7 +87,8 @@ func (n *node) pop(topic string, kv ...string) (messages []protocol.Message, han
 	}
 	err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 		info, err := h.Info(m, "broker-a")
-		messages, handles = append(messages, *m), append(handles, info)
+		messages = append(messages, *m)
+		handles = append(handles, info)
 		return err
 	})
 	if err != nil {

@@ -215,7 +215,8 @@ func (n *node) queueResponses() map[string][]string {
 		id    int32
 	}{{batchesTopic, 0}, {batchesTopic, 1}, {taggedName, 0}, {lightA, 0}, {lightB, 0}} {
 		var lines []string
-		from, to := n.offset(protocol.CodeGetMinOffset, q.topic, q.id), n.offset(protocol.CodeGetMaxOffset, q.topic, q.id)
+		from := n.offset(protocol.CodeGetMinOffset, q.topic, q.id)
+		to := n.offset(protocol.CodeGetMaxOffset, q.topic, q.id)
 		lines = append(lines, fmt.Sprint("min ", from, " max ", to))
 		times := map[int64]bool{}
 		for at := max(from-1, 0); at <= to+1; at++ {
@@ -279,7 +280,8 @@ func (n *node) pullResponse(topic string, queue int32, at int64, many int32, tag
 func (n *node) byTime(topic string, queue int32, times map[int64]bool) (lines []string) {
 	n.t.Helper()
 	for ms := range maps.Clone(times) {
-		times[ms-1], times[ms+1] = true, true
+		times[ms-1] = true
+		times[ms+1] = true
 	}
 	for _, ms := range slices.Sorted(maps.Keys(times)) {
 		for _, bound := range []string{"LOWER", "UPPER"} {

@@ -69,7 +69,8 @@ func (n *node) checkTags(queue []record, report func(string, ...any)) {
 			want = append(want, queue[i].QueueOffset)
 		}
 	}
-	first, last := &queue[0], &queue[len(queue)-1]
+	first := &queue[0]
+	last := &queue[len(queue)-1]
 	extent := protocol.TopicOffset{MinOffset: first.QueueOffset, MaxOffset: last.QueueOffset + 1}
 	n.pull(first.Topic, first.QueueID, extent, strings.Join(wanted, " || "), func(m *protocol.Message, _ []byte) { got = append(got, m.QueueOffset) })
 	if !slices.Equal(got, want) {

@@ -179,7 +179,8 @@ var equalOffsets = regexp.MustCompile(`maxPhyOffsetOfConsumeQueue\((\d+)\) >= pr
 // checkLog fails the test for warnings in the broker's store log, above all from recovery.
 func (n *node) checkLog() {
 	n.t.Helper()
-	suspect, log := warning, n.storeLog()
+	suspect := warning
+	log := n.storeLog()
 	if n.java {
 		suspect = javaWarning
 		if !strings.Contains(log, "INFO main - ") {

@@ -134,7 +134,8 @@ func (n *node) checkTimerDeliveries() {
 		if err != nil {
 			n.t.Errorf("%s: %v", m.Body, err)
 		}
-		due, came := time.UnixMilli(ms), time.UnixMilli(m.StoreTimestamp)
+		due := time.UnixMilli(ms)
+		came := time.UnixMilli(m.StoreTimestamp)
 		if came.Before(due) {
 			n.t.Errorf("%s broker: %s came %v early", n, m.Body, due.Sub(came))
 		}
@@ -169,7 +170,8 @@ func (n *node) checkTransactions() {
 		seen[string(m.Body)]++
 	}
 	for i := range txnCount {
-		got, want := seen[fmt.Sprint("half ", i)], 1-i%2
+		got := seen[fmt.Sprint("half ", i)]
+		want := 1 - i%2
 		if got != want && !(n.java && want == 1 && got > 1) {
 			n.t.Errorf("%s broker: half %d was committed %d times, want %d", n, i, got, want)
 		}

@@ -101,7 +101,10 @@ func (l *ledger) create(n *node) {
 	}}}
 	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
 	g := protocol.NewSubscriptionGroupConfig(fmt.Sprint("Configured", l.generation))
-	g.ConsumeMessageOrderly, g.RetryMaxTimes, g.RetryQueueNums, g.ConsumeTimeoutMinute = true, 7, 3, 9
+	g.ConsumeMessageOrderly = true
+	g.RetryMaxTimes = 7
+	g.RetryQueueNums = 3
+	g.ConsumeTimeoutMinute = 9
 	g.GroupRetryPolicy = protocol.GroupRetryPolicy{Type: "EXPONENTIAL",
 		ExponentialRetryPolicy: &protocol.ExponentialRetryPolicy{Initial: 1000, Max: 60_000, Multiplier: 3}}
 	if n.java {
@@ -130,10 +133,12 @@ func (l *ledger) sendPlain(n *node) {
 			m.props["TAGS"] = tag
 		}
 		if i%10 == 3 {
-			m.body, m.sysFlag = deflate(m.body), protocol.SysFlagCompressed|protocol.SysFlagCompressionZLIB
+			m.body = deflate(m.body)
+			m.sysFlag = protocol.SysFlagCompressed | protocol.SysFlagCompressionZLIB
 		}
 		if i%20 == 7 {
-			m.topic, m.queue = fifoTopic, 1
+			m.topic = fifoTopic
+			m.queue = 1
 		}
 		addr := n.addr
 		if i%8 == 5 && n.v6 {
@@ -455,7 +460,8 @@ func (l *ledger) check(n *node, c *contents) {
 		if queue == "ended" {
 			continue
 		}
-		got, want := slices.Sorted(slices.Values(c.bodies(queue))), slices.Sorted(slices.Values(bodies))
+		got := slices.Sorted(slices.Values(c.bodies(queue)))
+		want := slices.Sorted(slices.Values(bodies))
 		if !slices.Equal(got, want) {
 			n.t.Errorf("%s broker: %s has %q, want %q", n, queue, got, want)
 		}

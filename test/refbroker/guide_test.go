@@ -33,7 +33,8 @@ func TestInstallationGuide(t *testing.T) {
 		t.Fatal(err)
 	}
 	walk := isolated("sh", script)
-	walk.Dir, walk.Env = dir, []string{"PATH=" + os.Getenv("PATH")}
+	walk.Dir = dir
+	walk.Env = []string{"PATH=" + os.Getenv("PATH")}
 	p := harness.Start(t, walk)
 	if err := p.Wait(); err != nil {
 		t.Error(err)

@@ -144,7 +144,8 @@ type killedBroker struct {
 func newKilledBroker(t *testing.T, flush string) *killedBroker {
 	t.Helper()
 
-	dir, port := t.TempDir(), harness.BrokerPort(t)
+	dir := t.TempDir()
+	port := harness.BrokerPort(t)
 	v := &killedBroker{
 		t: t, nameServer: goNameServer(t), addr: fmt.Sprintf("127.0.0.1:%d", port),
 		dir: dir, conf: filepath.Join(dir, "broker.conf"), program: harness.Program(t, "refbroker"),

@@ -57,7 +57,8 @@ func newKillCheck(t *testing.T, v *killedBroker, rounds int) *killCheck {
 		Run: c.run, Ordered: true, Groups: []msgledger.Group{{Name: "reader", Topic: killTopic}},
 		Producers: slices.Repeat([]msgledger.Producer{{Topic: killTopic}}, rounds*killProducers), Generators: 1,
 	}
-	c.ledger, c.journal = msgledger.New(config), msgledger.NewJournal(config)
+	c.ledger = msgledger.New(config)
+	c.journal = msgledger.NewJournal(config)
 	for q := range c.acked {
 		c.acked[q] = map[int64]uint64{}
 	}

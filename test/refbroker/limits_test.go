@@ -109,10 +109,14 @@ func limitTranscript(n *node) (output []string) {
 		"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false")})
 	for _, s := range badSends() {
 		h := s.h
-		h.ProducerGroup, h.DefaultTopic, h.DefaultTopicQueueNums, h.BornTimestamp = "P", "TBW102", 1, time.Now().UnixMilli()
+		h.ProducerGroup = "P"
+		h.DefaultTopic = "TBW102"
+		h.DefaultTopicQueueNums = 1
+		h.BornTimestamp = time.Now().UnixMilli()
 		cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: &h, Body: []byte(s.body)}
 		if s.batch {
-			h.Batch, cmd.Code = true, protocol.CodeSendBatchMessage
+			h.Batch = true
+			cmd.Code = protocol.CodeSendBatchMessage
 		}
 		resp, err := n.call(cmd)
 		if err != nil {

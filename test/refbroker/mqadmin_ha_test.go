@@ -12,7 +12,8 @@ func TestMqadminReplication(t *testing.T) {
 	all := func(words ...string) []string { return words }
 
 	master, slave := newPair(t, nil, nil)
-	m, s := master.start(false), slave.start(false)
+	m := master.start(false)
+	s := slave.start(false)
 	m.awaitSlave()
 	a.want(all("#MasterAddr\t"+m.addr, "#SlaveNum\t1\n", "#InSyncSlaveNum\t1\n", " OK "), "haStatus", "-n", "127.0.0.1:1", "-b", m.addr)
 	a.want(all("#MasterAddr\t127.0.0.1:", "#CommitLogMaxOffset"), "haStatus", "-n", "127.0.0.1:1", "-b", s.addr)

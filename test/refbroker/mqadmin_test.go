@@ -54,7 +54,8 @@ var uniqKeyForm = regexp.MustCompile(`\b[0-9A-F]{32,}\b`)
 
 func mqadminTranscript(t *testing.T, c profiles.Cluster) {
 	t.Helper()
-	ns, addr := c.NameServers()[0], harness.Broker(c)
+	ns := c.NameServers()[0]
+	addr := harness.Broker(c)
 	a := startAdmin(t)
 	all := func(words ...string) []string { return words }
 

@@ -142,7 +142,8 @@ func helpTwins(w *twins) {
 		out, _ := exec.Command(w.ours, append([]string{"help"}, args...)...).CombinedOutput()
 		return string(out)
 	}
-	commands, flags := regexp.MustCompile(`(?m)^   (\w+) `), regexp.MustCompile(`(?m)^ +(?:-\w+,)? *(--\w+)`)
+	commands := regexp.MustCompile(`(?m)^   (\w+) `)
+	flags := regexp.MustCompile(`(?m)^ +(?:-\w+,)? *(--\w+)`)
 	found := 0
 	compare := func(before string, form *regexp.Regexp, theirs, ours string) (all []string) {
 		for _, match := range form.FindAllStringSubmatch(theirs, -1) {

@@ -67,7 +67,8 @@ func newStoreDir(t *testing.T, settings map[string]string) *storeDir {
 	if f.allFeatures {
 		f.lightQueues = []string{"%LMQ%a", "%LMQ%b"}
 	}
-	all["listenPort"], all["storePathRootDir"] = strconv.Itoa(f.port), f.dir
+	all["listenPort"] = strconv.Itoa(f.port)
+	all["storePathRootDir"] = f.dir
 	if !f.v6 {
 		all["bindAddress"] = "0.0.0.0"
 	}
@@ -136,7 +137,8 @@ func (n *node) stop(kill bool) {
 	n.client.Close()
 	s := syscall.SIGTERM
 	if kill {
-		s, n.killed = syscall.SIGKILL, true
+		s = syscall.SIGKILL
+		n.killed = true
 	}
 	err := n.process.Stop(s)
 	if _, left := os.Stat(filepath.Join(n.dir, "abort")); kill != (left == nil) {
@@ -146,7 +148,8 @@ func (n *node) stop(kill bool) {
 
 // call sends a request and returns the response, whatever its code.
 func (n *node) call(cmd *protocol.Command) (*protocol.Command, error) {
-	cmd.Language, cmd.Version = protocol.LanguageGo, protocol.Version
+	cmd.Language = protocol.LanguageGo
+	cmd.Version = protocol.Version
 	resp, err := n.client.Invoke(context.Background(), n.addr, cmd)
 	if err != nil {
 		return nil, fmt.Errorf("%s broker, request %d: %w", n, cmd.Code, err)

@@ -15,7 +15,8 @@ import (
 // its mapped port, as set-ups for Testcontainers do.
 func behindPortMapping(t *testing.T, c profiles.Cluster) (nameServer string) {
 	t.Helper()
-	names, broker := mapPort(t, c.NameServers()[0]), mapPort(t, harness.Broker(c))
+	names := mapPort(t, c.NameServers()[0])
+	broker := mapPort(t, harness.Broker(c))
 	_, port, _ := net.SplitHostPort(broker)
 	a := startAdmin(t)
 	for _, setting := range [][2]string{{"brokerIP1", "localhost"}, {"listenPort", port}, {"brokerPermission", "6"}} {

@@ -139,7 +139,8 @@ func (r *rejector) sends() {
 	r.wantRejected("no queue", queue)
 	for name, size := range map[string]int{"%RETRY%nobody": 10, rejectionTopic: 70_000} {
 		batch := sendRequest(name, "", 0)
-		batch.Code, batch.Body = protocol.CodeSendBatchMessage, protocol.AppendBatchItem(nil, 0, make([]byte, size), "")
+		batch.Code = protocol.CodeSendBatchMessage
+		batch.Body = protocol.AppendBatchItem(nil, 0, make([]byte, size), "")
 		batch.Header.(*protocol.SendMessageRequestHeader).Batch = true
 		r.wantRejected("batch", batch)
 	}

@@ -57,7 +57,8 @@ func (n *node) expectNumbered(from, to int64) {
 func TestRepairFromJavaMaster(t *testing.T) {
 	t.Parallel()
 	master, slave := newPair(t, nil, nil)
-	m, s := master.start(true), slave.start(false)
+	m := master.start(true)
+	s := slave.start(false)
 	m.awaitSlave()
 	offsets := m.sendNumbered(10)
 	m.awaitSlave()

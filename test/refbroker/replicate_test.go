@@ -31,7 +31,8 @@ func replicate(t *testing.T, javaMaster, javaSlave bool) {
 	t.Helper()
 	master, slave := newPair(t, map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2"}, nil)
 	master.noAttributes = javaSlave
-	m, s := master.start(javaMaster), slave.start(javaSlave)
+	m := master.start(javaMaster)
+	s := slave.start(javaSlave)
 	m.awaitSlave()
 	l := newLedger()
 	l.write(m)
@@ -62,7 +63,8 @@ func newPair(t *testing.T, both, ofMaster map[string]string) (master, slave *sto
 	mine := maps.Clone(settings)
 	maps.Copy(mine, ofMaster)
 	master = newStoreDir(t, mine)
-	settings["brokerRole"], settings["brokerId"] = "SLAVE", "1"
+	settings["brokerRole"] = "SLAVE"
+	settings["brokerId"] = "1"
 	return master, newStoreDir(t, settings)
 }
 
@@ -86,9 +88,11 @@ func (n *node) awaitCopy(master *node) {
 		if !n.hasTopicsOf(master) {
 			return fmt.Errorf("%s slave lacks topics of its %s master\n%s", n, master, n.process.Output)
 		}
-		want, got := master.read(), n.read()
+		want := master.read()
+		got := n.read()
 		if n.java { // Java does not copy the forbidden table
-			want.Forbidden, got.Forbidden = nil, nil
+			want.Forbidden = nil
+			got.Forbidden = nil
 		}
 		d := differences(want, got)
 		return harness.Expect(d == "", "%s slave serves (+) what its %s master does not (-):\n%s\n%s", n, master, shorten(d), n.process.Output)

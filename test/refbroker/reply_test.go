@@ -57,7 +57,8 @@ func (r *replier) reply(v2 bool, kv ...string) *protocol.Command {
 	}
 	cmd := &protocol.Command{Code: protocol.CodeSendReplyMessage, Header: h.V1(), Body: []byte("answer")}
 	if v2 {
-		cmd.Code, cmd.Header = protocol.CodeSendReplyMessageV2, h
+		cmd.Code = protocol.CodeSendReplyMessageV2
+		cmd.Header = h
 	}
 	resp, err := r.call(cmd)
 	if err != nil {

@@ -103,7 +103,8 @@ func measure(ctx context.Context, o Options, size effort) (*results.Calibration,
 
 func measureTimer(size effort, c *results.Calibration) {
 	late := load.SleepLateness(size.sleeps, sleep)
-	c.TimerP50, c.TimerP999 = results.ValueAtPercentile(late, 50), results.ValueAtPercentile(late, 99.9)
+	c.TimerP50 = results.ValueAtPercentile(late, 50)
+	c.TimerP999 = results.ValueAtPercentile(late, 99.9)
 }
 
 func interrupted(ctx context.Context) error {

@@ -103,7 +103,10 @@ func TestMeasureFails(t *testing.T) {
 func TestMeasureInterrupted(t *testing.T) {
 	t.Parallel()
 	long := tiny
-	long.round, long.append, long.bytes, long.sync = time.Hour, time.Hour, 1<<40, time.Hour
+	long.round = time.Hour
+	long.append = time.Hour
+	long.bytes = 1 << 40
+	long.sync = time.Hour
 	for _, part := range []string{"loopback", "disk"} {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		size := long
@@ -215,7 +218,8 @@ func TestMachine(t *testing.T) {
 		}
 		seen[machine(other).Text] = true
 	}
-	file, dir := filepath.Join(t.TempDir(), "c.json"), t.TempDir()
+	file := filepath.Join(t.TempDir(), "c.json")
+	dir := t.TempDir()
 	for _, dir := range []string{dir, "/proc"} {
 		if err := Save(file, &results.Calibration{Dir: dir, Measured: time.Now()}); err != nil {
 			t.Fatal(err)

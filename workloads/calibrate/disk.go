@@ -98,7 +98,8 @@ func MeasureSyncs(ctx context.Context, f *os.File, size int64, length time.Durat
 		return interrupted(ctx)
 	}
 	c.SyncsPerSec = float64(hist.TotalCount()) / took.Seconds()
-	c.SyncP50, c.SyncP99 = results.ValueAtPercentile(hist, 50), results.ValueAtPercentile(hist, 99)
+	c.SyncP50 = results.ValueAtPercentile(hist, 50)
+	c.SyncP99 = results.ValueAtPercentile(hist, 99)
 	return nil
 }
 

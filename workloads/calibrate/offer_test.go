@@ -52,7 +52,8 @@ func offer(tb testing.TB, d driver.Driver, rate float64, length time.Duration) o
 		tb.Fatal(err)
 	}
 	runtime.ReadMemStats(&after)
-	send, late := r.Phases[0].Operations[0], r.Generator.Lateness
+	send := r.Phases[0].Operations[0]
+	late := r.Generator.Lateness
 	o := offered{planned: send.Planned, acked: send.Count, behind: time.Duration(late.Max) * time.Microsecond}
 	if late.P999 != nil {
 		o.late = time.Duration(*late.P999) * time.Microsecond
@@ -94,7 +95,9 @@ func BenchmarkOffer(b *testing.B) {
 			}
 			limit = max(limit, t.Rate)
 		}
-		half, maxBytes, over := offer(b, d, .3*limit, 2*time.Second), offer(b, d, .6*limit, 2*time.Second), offer(b, d, limit, 2*time.Second)
+		half := offer(b, d, .3*limit, 2*time.Second)
+		maxBytes := offer(b, d, .6*limit, 2*time.Second)
+		over := offer(b, d, limit, 2*time.Second)
 		b.Logf("limit %.0f/s; offered 0.3: p99.9 %v late; offered 0.6: %.3f, %v behind, %d of %d acknowledged; offered 1: %.3f; %.3f allocations a message",
 			limit, half.late, maxBytes.rate/limit, maxBytes.behind, maxBytes.acked, maxBytes.planned, over.rate/limit, maxBytes.allocs)
 		note("limit/s", limit)

@@ -286,9 +286,11 @@ func (s *bisection) state() State {
 	var at State
 	met := map[float64]bool{} // good rates; true if a hold run confirmed it
 	for _, r := range s.done {
-		v, held := s.verdictOf(r.Rate, true), true
+		v := s.verdictOf(r.Rate, true)
+		held := true
 		if v == undecided {
-			v, held = s.verdictOf(r.Rate, false), false
+			v = s.verdictOf(r.Rate, false)
+			held = false
 		}
 		switch {
 		case v == good:
@@ -302,7 +304,8 @@ func (s *bisection) state() State {
 	top := at.ceiling()
 	for rate, held := range met {
 		if rate > at.Rate && (top == 0 || rate < top) {
-			at.Rate, at.Held = rate, held
+			at.Rate = rate
+			at.Held = held
 		}
 	}
 	return at

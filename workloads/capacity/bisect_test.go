@@ -165,7 +165,9 @@ func TestSimulatedSystems(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("softness %g hiccups %g invalid %g", tt.softness, tt.hiccups, tt.invalid), func(t *testing.T) {
 			t.Parallel()
-			right, steps, most := 0, 0, 0
+			right := 0
+			steps := 0
+			most := 0
 			for seed := range uint64(runs) {
 				r := rand.New(rand.NewPCG(seed, 7))
 				s := system{math.Exp(r.Float64()*10 + 3), tt.softness, tt.hiccups, tt.invalid, r}
@@ -173,9 +175,11 @@ func TestSimulatedSystems(t *testing.T) {
 				if at.Rate >= s.knee*0.9 && at.Rate <= s.knee*1.1 {
 					right++
 				}
-				steps, most = steps+len(done), max(most, len(done))
+				steps = steps + len(done)
+				most = max(most, len(done))
 			}
-			share, mean := float64(right)/runs, float64(steps)/runs
+			share := float64(right) / runs
+			mean := float64(steps) / runs
 			t.Logf("within 10%% of the knee: %.1f%%; steps: %.1f on average, %d at most", 100*share, mean, most)
 			if share < tt.right || mean > tt.steps {
 				t.Errorf("right in %.3f of the runs (wanted %.2f), %.1f steps (wanted %.0f)", share, tt.right, mean, tt.steps)

@@ -9,14 +9,17 @@ func setFindings(c *results.Capacity) {
 	if s == nil || s.Outcome == string(Met) { // no limit was reached
 		return
 	}
-	c.Findings, c.Result.MoreBrokers = s.Findings, results.MoreBrokersUnknown
+	c.Findings = s.Findings
+	c.Result.MoreBrokers = results.MoreBrokersUnknown
 	if len(s.Findings) == 0 {
 		return
 	}
 	// A finding against the cluster is not its limit if the generator's side gave out first.
-	first, generatorExhausted := s.Findings[0], len(c.Resources) > 0 && c.Resources[0].Exhausted && c.Resources[0].GeneratorSide
+	first := s.Findings[0]
+	generatorExhausted := len(c.Resources) > 0 && c.Resources[0].Exhausted && c.Resources[0].GeneratorSide
 	if first.Cause.IsInLoad() || s.Outcome == string(Missed) && !generatorExhausted {
-		c.Result.Cause, c.Result.MoreBrokers = first.Cause, judgeMoreBrokers(first, c.Brokers)
+		c.Result.Cause = first.Cause
+		c.Result.MoreBrokers = judgeMoreBrokers(first, c.Brokers)
 	}
 }
 

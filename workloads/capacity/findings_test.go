@@ -27,7 +27,8 @@ func TestLimitFromFindings(t *testing.T) {
 		{results.CauseDisk, "broker-a", 1, 1, "unknown", true},
 	} {
 		c := edge(Missed, results.StepUse{MachineCPU: tt.machineCPU})
-		c.NodeCores, c.Brokers = 0, tt.brokers
+		c.NodeCores = 0
+		c.Brokers = tt.brokers
 		c.Steps[1].Findings = []results.Finding{{Cause: tt.cause, Where: tt.where}, {Cause: results.CauseGenerator}}
 		c.Steps[2].Findings = []results.Finding{{Cause: results.CauseProxy}}
 		setResult(c, State{Rate: 1000, Missed: 1100, End: Found})

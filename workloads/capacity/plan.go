@@ -34,7 +34,8 @@ const (
 // highest that was met, and at least the last interval of the bisection. It omits the outliers, and counts them.
 func rateRange(c *results.Capacity) (low, high float64, outliers int) {
 	rate := c.Result.Rate
-	low, high = rate, max(rate, c.Result.Missed)
+	low = rate
+	high = max(rate, c.Result.Missed)
 	for _, s := range c.Steps {
 		switch met, missed := s.Outcome == string(Met), s.Outcome == string(Missed); {
 		case met && s.Rate > rate*maxSpread, missed && s.Rate < rate/maxSpread:
@@ -207,7 +208,8 @@ func drainOf(rec *results.Record, plan *workloads.Plan) *results.CapacityDrain {
 	for _, p := range rec.Points {
 		if n := p.Ops[results.OpReceive].Count; p.Phase == run.Phases[len(run.Phases)-1].Name && n > 0 && p.SpanMillis > 0 {
 			worked = append(worked, p)
-			d.Backlog, d.Seconds = d.Backlog+n, d.Seconds+float64(p.SpanMillis)/1e3
+			d.Backlog = d.Backlog + n
+			d.Seconds = d.Seconds + float64(p.SpanMillis)/1e3
 		}
 	}
 	if d.Backlog < minBacklog {
@@ -238,7 +240,8 @@ func drainRate(worked []results.Point, backlog int64) float64 {
 		n := p.Ops[results.OpReceive].Count
 		done, all = done+n, all+p.SpanMillis
 		if i > 0 && float64(done) < 0.99*float64(backlog) {
-			count, millis = count+n, millis+p.SpanMillis
+			count = count + n
+			millis = millis + p.SpanMillis
 		}
 	}
 	if millis == 0 {

@@ -33,7 +33,8 @@ func TestDrainedBySlowerGroup(t *testing.T) {
 		rec := &results.Record{Run: results.Run{Phases: []results.Phase{{Name: "drain"}}, Ledger: results.Ledger{
 			Acked: backlog, Groups: []results.GroupLedger{{Name: "billing", Expected: backlog}, {Name: "audit", Expected: backlog}}}}}
 		for left := [2]int64{backlog, backlog}; left[0]+left[1] > 0; {
-			a, b := min(left[0], slower/10), min(left[1], faster/10)
+			a := min(left[0], slower/10)
+			b := min(left[1], faster/10)
 			left = [2]int64{left[0] - a, left[1] - b}
 			rec.Points = append(rec.Points, results.Point{Phase: "drain", SpanMillis: 100, Ops: map[string]results.OpPoint{results.OpReceive: {Count: a + b}}})
 		}

@@ -110,9 +110,14 @@ func (s *Search) prepare() error {
 			"a threshold `per` window has too few messages for its percentile: use a longer window", s.options.Max)
 	}
 	base := s.job.Describe()
-	s.record.Schema, s.record.Tool, s.record.Workload = results.CapacitySchema, base.Tool, base.Workload
-	s.record.Profile, s.record.Driver, s.record.Inputs = base.Profile, base.Driver, c.Inputs
-	s.record.Generators, s.record.Image = len(base.Generators), base.Image
+	s.record.Schema = results.CapacitySchema
+	s.record.Tool = base.Tool
+	s.record.Workload = base.Workload
+	s.record.Profile = base.Profile
+	s.record.Driver = base.Driver
+	s.record.Inputs = c.Inputs
+	s.record.Generators = len(base.Generators)
+	s.record.Image = base.Image
 	if need := s.maxStepTime(Step{Rate: s.options.Start, Length: s.options.Length(s.options.Start)}); need > c.MaxTime {
 		return i18n.Errorf(
 			"one step takes up to %s, longer than --max-time %s: raise it, or shorten the workload, for example with --set scale=0.2",
@@ -202,7 +207,9 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 		}
 		is := slices.Contains(named, p.Name)
 		if s.baseRate == 0 || is && !best || is == best && mean > s.baseRate {
-			s.baseRate, s.record.Phase, best = mean, p.Name, is
+			s.baseRate = mean
+			s.record.Phase = p.Name
+			best = is
 		}
 	}
 	if s.baseRate == 0 {
@@ -214,7 +221,9 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 
 func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 	c := s.record
-	c.Peak, c.MaxRate, c.Tolerance = peak/s.baseRate, maxRate, tolerance
+	c.Peak = peak / s.baseRate
+	c.MaxRate = maxRate
+	c.Tolerance = tolerance
 	for _, o := range s.thresholds {
 		if t, ok := s.latencyOf(o); ok {
 			c.Latencies = append(c.Latencies, results.CapacityLatency{Threshold: o.Text, Operation: t.Op, Metric: t.Metric, Bound: t.Value})

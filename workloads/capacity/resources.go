@@ -67,7 +67,8 @@ func resourcesOf(c *results.Capacity) []results.ResourceUse {
 	allFailed := func(s *results.CapacityStep) bool { return s.Latency.Count == 0 && s.Latency.Failed > 0 }
 	for i := range c.Steps {
 		if other := &c.Steps[i]; len(use.Rejected) == 0 && allFailed(s) && allFailed(other) {
-			use.Rejected, use.Planned = other.Use.Rejected, other.Use.Planned
+			use.Rejected = other.Use.Rejected
+			use.Planned = other.Use.Planned
 		}
 	}
 	all := append(brokerResources(c, &use), generatorResources(c, s)...)
@@ -115,7 +116,8 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 }
 
 func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []results.ResourceUse) {
-	u, cores := &s.Use, cmp.Or(float64(s.Use.GeneratorCores), coresOf(&c.Environment))
+	u := &s.Use
+	cores := cmp.Or(float64(s.Use.GeneratorCores), coresOf(&c.Environment))
 	busy := max(u.MachineCPU*cores, u.NodesCPU+u.GeneratorCPU)
 	machine := results.ResourceUse{Name: MachineCPU, Used: min(busy, cores), Limit: cores, Unit: "cores",
 		GeneratorSide: true, UsedByRun: min(u.NodesCPU+u.GeneratorCPU, cores)}
@@ -287,7 +289,8 @@ type stepMonitor struct {
 }
 
 func (w *stepMonitor) recordBrokers(state runner.BrokerState) {
-	w.masters, w.replicas = max(w.masters, state.Masters), max(w.replicas, state.Replicas)
+	w.masters = max(w.masters, state.Masters)
+	w.replicas = max(w.replicas, state.Replicas)
 	w.logBytes = append(w.logBytes, state.LogBytes)
 }
 
@@ -302,12 +305,15 @@ func (w *stepMonitor) Progress(s results.Snapshot) {
 	if w.next != nil {
 		w.next.Progress(s)
 	}
-	now, stalled := time.Now(), ioStalled()
+	now := time.Now()
+	stalled := ioStalled()
 	if w.last.Phase == w.phase && s.Phase == w.phase && stalled >= 0 {
 		w.waited += stalled - w.stalled
 		w.span += now.Sub(w.at)
 	}
-	w.last, w.at, w.stalled = s, now, stalled
+	w.last = s
+	w.at = now
+	w.stalled = stalled
 }
 
 // ioStalled returns the cumulative time in which some process waited for I/O, or -1 on a system without Linux's

@@ -139,11 +139,18 @@ func TestPlanClaimsNoMoreThanWasMeasured(t *testing.T) {
 		"busy consumers": {func(c *results.Capacity, _ *State) {
 			c.Steps[1].Findings = []results.Finding{{Cause: results.CauseConsumerThreads}}
 		}, 10, true},
-		"one slow member":               {func(c *results.Capacity, _ *State) { c.Steps[1].OnlyConsumers = true }, 10, true},
-		"consumers wait for the broker": {func(c *results.Capacity, _ *State) { c.Steps[1].OnlyConsumers, c.Steps[1].Use.BrokerCPU = true, 8 }, 10, false},
-		"interrupted":                   {func(c *results.Capacity, at *State) { c.Result.End, at.End = "interrupted", Running }, 10, true},
+		"one slow member": {func(c *results.Capacity, _ *State) { c.Steps[1].OnlyConsumers = true }, 10, true},
+		"consumers wait for the broker": {func(c *results.Capacity, _ *State) {
+			c.Steps[1].OnlyConsumers = true
+			c.Steps[1].Use.BrokerCPU = 8
+		}, 10, false},
+		"interrupted": {func(c *results.Capacity, at *State) {
+			c.Result.End = "interrupted"
+			at.End = Running
+		}, 10, true},
 	} {
-		c, at := edge(Missed, results.StepUse{}), State{Rate: 1000, Held: true, Missed: 1100, End: Found}
+		c := edge(Missed, results.StepUse{})
+		at := State{Rate: 1000, Held: true, Missed: 1100, End: Found}
 		c.Inputs.Target = 10_000
 		tt.change(c, &at)
 		setResult(c, at)

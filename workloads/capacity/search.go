@@ -122,8 +122,12 @@ func (s *Search) resume(saved *results.Capacity) error {
 				results.CapacityFile, s.dir, step.Dir)
 		}
 	}
-	saved.Inputs, saved.MaxRate, saved.Tolerance, saved.Tool = own.Inputs, own.MaxRate, own.Tolerance, own.Tool
-	saved.Latencies, saved.Peak = own.Latencies, own.Peak
+	saved.Inputs = own.Inputs
+	saved.MaxRate = own.MaxRate
+	saved.Tolerance = own.Tolerance
+	saved.Tool = own.Tool
+	saved.Latencies = own.Latencies
+	saved.Peak = own.Peak
 	s.record = saved
 	if _, at := Next(s.options, s.stepResults()); at.End != "" { // a finished search can get a new plan on any machine
 		return nil
@@ -201,7 +205,9 @@ func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Re
 	monitor := &stepMonitor{phase: s.record.Phase}
 	o := s.config.Run
 	o.History = s.job.Options.History
-	o.Set, o.Out, o.Inspect = slices.Concat(o.Set, slices.Concat(sets...)), s.nextRunDir(), monitor.recordBrokers
+	o.Set = slices.Concat(o.Set, slices.Concat(sets...))
+	o.Out = s.nextRunDir()
+	o.Inspect = monitor.recordBrokers
 	job, err := runner.Prepare(o)
 	if err != nil {
 		return nil, nil, err
@@ -245,7 +251,8 @@ func (s *Search) nextRunDir() string {
 
 // stepOverrides returns the --set values that turn the workload into that of a step.
 func (s *Search) stepOverrides(step Step) []string {
-	plan, factor := s.job.Plan, step.Rate/s.baseRate
+	plan := s.job.Plan
+	factor := step.Rate / s.baseRate
 	number := func(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 	sets := []string{"intensity=" + number(plan.Intensity*factor)}
 	if step.Length != 1 {
@@ -387,8 +394,11 @@ func (s *Search) recordTarget(rec *results.Record, monitor *stepMonitor) {
 	if c.Environment.Cores > 0 {
 		return
 	}
-	c.Environment, c.Calibration, c.Profile = rec.Run.Environment, rec.Run.Calibration, rec.Run.Profile
-	c.Brokers, c.Replicas = max(1, monitor.masters), max(1, monitor.replicas)
+	c.Environment = rec.Run.Environment
+	c.Calibration = rec.Run.Calibration
+	c.Profile = rec.Run.Profile
+	c.Brokers = max(1, monitor.masters)
+	c.Replicas = max(1, monitor.replicas)
 	if s.job.Profile.Kind != profiles.External {
 		c.NodeCores = c.Environment.Cores
 		if n := s.job.Profile.MaxProcs; n > 0 {

@@ -13,10 +13,12 @@ import (
 func (s *Search) evaluateStep(step Step, rec *results.Record, monitor *stepMonitor) *results.CapacityStep {
 	run := &rec.Run
 	result := &results.CapacityStep{Dir: runDirName(rec), Rate: step.Rate, Length: step.Length, Hold: step.Hold}
-	result.Use, result.Findings = s.resourceUsage(rec, monitor), run.Diagnosis.Findings
+	result.Use = s.resourceUsage(rec, monitor)
+	result.Findings = run.Diagnosis.Findings
 	for p, o := range run.Operations {
 		if p.Name == s.record.Phase && o.Name == results.OpSend && o.Group == "" {
-			result.Achieved, result.Latency = o.Rate, o.Latency
+			result.Achieved = o.Rate
+			result.Latency = o.Latency
 		}
 	}
 	result.Latencies = map[string]results.Latency{}
@@ -157,7 +159,8 @@ func backlogTrend(rec *results.Record, phase string) trend {
 	for _, p := range rec.Points {
 		if p.Phase == phase {
 			samples = append(samples, sample{Seconds: float64(p.EndMillis) / 1e3, Messages: float64(p.Backlog)})
-			acked, span = acked+p.Ops[results.OpSend].Count, span+p.SpanMillis
+			acked = acked + p.Ops[results.OpSend].Count
+			span = span + p.SpanMillis
 		}
 	}
 	if span == 0 {

@@ -18,7 +18,8 @@ func TestLagBounded(t *testing.T) {
 	for i := range int64(20) {
 		p := results.Point{Phase: "rush", EndMillis: 100 * i, SpanMillis: 100, Backlog: 20 * i, Ops: map[string]results.OpPoint{results.OpSend: {Count: 200}}}
 		calm := p
-		calm.Phase, calm.Backlog = "calm", 500
+		calm.Phase = "calm"
+		calm.Backlog = 500
 		rec.Points = append(rec.Points, p, calm)
 	}
 	for phase, want := range map[string]results.Threshold{

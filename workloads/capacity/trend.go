@@ -53,7 +53,8 @@ func trendOf(samples []sample, rate float64) trend {
 		return trend{}
 	}
 	slices.Sort(slopes)
-	n, pairs := float64(len(samples)), len(slopes)
+	n := float64(len(samples))
+	pairs := len(slopes)
 	const confidence = 1.645 // one-sided, 95%
 	spread := confidence * math.Sqrt(n*(n-1)*(2*n+5)/18)
 	median, _ := stats.Median(slopes) // fails only for empty input
@@ -122,7 +123,8 @@ func evaluateSendQueue(rec *results.Record, phase string) results.Threshold {
 			continue
 		}
 		send := p.Ops[results.OpSend]
-		offered, completed = offered+send.Planned, completed+send.Count+send.Errors
+		offered = offered + send.Planned
+		completed = completed + send.Count + send.Errors
 		// A distant target has rate × round trip in flight without any queue, and more as a ramp rises.
 		inTransit := math.Round(results.PerSecond(send.Planned, time.Duration(p.SpanMillis)*time.Millisecond) * fastest.Seconds())
 		samples = append(samples, sample{Seconds: float64(p.EndMillis) / 1e3, Messages: float64(offered-completed) - inTransit})

@@ -117,7 +117,8 @@ func (c *cluster) findRange(ctx context.Context, q *queue, from, to time.Time) (
 		return err
 	}
 	// Version 4 responds with the nearest message, which may be far outside the range.
-	q.first, q.last = clampTime(q.first, from, to), clampTime(q.last, from, to)
+	q.first = clampTime(q.first, from, to)
+	q.last = clampTime(q.last, from, to)
 	return nil
 }
 

@@ -91,7 +91,8 @@ func Workload(ctx context.Context, cfg Config) (*Result, error) {
 		if err := c.readTopic(ctx, t, steps, len(topics), cfg.MessagesFile != nil); err != nil {
 			return nil, i18n.Errorf("topic %s: %w", t.name, err)
 		}
-		r.Messages, r.Sampled = r.Messages+t.messages(), r.Sampled+len(t.sample.sizes)
+		r.Messages = r.Messages + t.messages()
+		r.Sampled = r.Sampled + len(t.sample.sizes)
 		if t.unreadable > 0 {
 			r.Notes = append(r.Notes, i18n.Sprintf("Topic %s has %d queues that cannot be read, whose messages are left out.", t.name, t.unreadable))
 		}

@@ -76,7 +76,8 @@ func (b *fakeBroker) pull(h *protocol.PullMessageRequestHeader) (*protocol.Comma
 	if h.QueueID >= b.queues-b.unreadable {
 		return nil, fmt.Errorf("queue %d cannot be read", h.QueueID)
 	}
-	response, host := &protocol.Command{}, netip.MustParseAddrPort("10.0.0.1:1")
+	response := &protocol.Command{}
+	host := netip.MustParseAddrPort("10.0.0.1:1")
 	for offset := h.QueueOffset; offset < min(h.QueueOffset+int64(h.MaxMsgNums), b.maxOffset); offset++ {
 		m := protocol.Message{
 			Topic: h.Topic, QueueID: h.QueueID, QueueOffset: offset, BornHost: host, StoreHost: host,
@@ -186,7 +187,8 @@ func TestBillionMessages(t *testing.T) {
 	if strings.Contains(r.Text, "hush") || r.Files != nil || r.Messages != 8*3*calm {
 		t.Errorf("%d messages, files %v, and:\n%s", r.Messages, r.Files, r.Text)
 	}
-	a, p := plan.Phases[0].Arrivals[0], plan.Producers[0]
+	a := plan.Phases[0].Arrivals[0]
+	p := plan.Producers[0]
 	wantNear(t, "the first half hour", a.Planned(30*time.Minute), 8*calm, 1e-5)
 	wantNear(t, "the hour", a.Planned(plan.Phases[0].Duration), 8*3*calm, 1e-5)
 	wantNear(t, "the mean size", p.Size.Mean(), 300, 0.01)
@@ -279,8 +281,10 @@ func TestGroupsAndMessages(t *testing.T) {
 
 func TestRangesWithoutMessages(t *testing.T) {
 	t.Parallel()
-	expired, empty := smallTopic(), smallTopic()
-	expired.minOffset, empty.minOffset = 250, empty.maxOffset
+	expired := smallTopic()
+	empty := smallTopic()
+	expired.minOffset = 250
+	empty.minOffset = empty.maxOffset
 	available := "it has messages from " + formatTime(began.Add(5*time.Second)) + " to " + formatTime(began.Add(9*time.Second))
 	for _, c := range []struct {
 		broker *fakeBroker

@@ -25,7 +25,8 @@ func fitKeys(counts []int) workloads.Keys {
 	}
 	k := workloads.Keys{Kind: workloads.KeyUniform}
 	if s := fitExponent(counts); s >= minExponent {
-		k.Kind, k.S = workloads.KeyZipf, min(s, 10)
+		k.Kind = workloads.KeyZipf
+		k.S = min(s, 10)
 	}
 	// The sample misses rare keys, so the count is the one that would give as many distinct keys as it has.
 	k.Count = len(counts) + sort.Search(maxKeyCount, func(more int) bool {
@@ -41,8 +42,13 @@ func fitExponent(counts []int) float64 {
 	var n, sumX, sumY, sumXX, sumXY float64
 	for i, count := range counts[:min(len(counts), maxRank)] {
 		if count >= minCount {
-			x, y := math.Log(float64(i+1)), math.Log(float64(count))
-			n, sumX, sumY, sumXX, sumXY = n+1, sumX+x, sumY+y, sumXX+x*x, sumXY+x*y
+			x := math.Log(float64(i + 1))
+			y := math.Log(float64(count))
+			n = n + 1
+			sumX = sumX + x
+			sumY = sumY + y
+			sumXX = sumXX + x*x
+			sumXY = sumXY + x*y
 		}
 	}
 	if n < 2 {

@@ -120,18 +120,24 @@ func (s *sample) add(m *protocol.Message, q *queue) {
 			system[name] = value
 		} else if value != "" {
 			use := cmp.Or(s.properties[name], &propertyUse{})
-			s.properties[name], use.count, use.bytes = use, use.count+1, use.bytes+len(value)
+			s.properties[name] = use
+			use.count = use.count + 1
+			use.bytes = use.bytes + len(value)
 			r.Properties = append(r.Properties, workloads.RecordProperty{Name: name, Value: value})
 		}
 		return true
 	})
-	r.Key, r.Tag = cmp.Or(system[protocol.PropShardingKey], system[protocol.PropKeys]), system[protocol.PropTags]
-	s.sizes, s.bytes = append(s.sizes, max(workloads.MinSize, len(r.Body))), s.bytes+len(r.Body)
+	r.Key = cmp.Or(system[protocol.PropShardingKey], system[protocol.PropKeys])
+	r.Tag = system[protocol.PropTags]
+	s.sizes = append(s.sizes, max(workloads.MinSize, len(r.Body)))
+	s.bytes = s.bytes + len(r.Body)
 	s.tags[r.Tag]++
 	if r.Key != "" {
 		hash := payload.KeyHash(r.Key)
 		use := cmp.Or(s.keys[hash], &keyUse{queue: q})
-		s.keys[hash], use.count, use.spread = use, use.count+1, use.spread || use.queue != q
+		s.keys[hash] = use
+		use.count = use.count + 1
+		use.spread = use.spread || use.queue != q
 	}
 	s.addKind(m, system)
 	if s.keepsMessages && r.Check() == nil {
@@ -153,7 +159,9 @@ func (s *sample) decompress(m *protocol.Message) []byte {
 	}
 	s.buffer = rocketmq.Decompress(s.buffer[:0], m.Body)
 	c := &s.compression
-	c.smallest, c.plain, c.compressed = min(cmp.Or(c.smallest, len(s.buffer)), len(s.buffer)), c.plain+len(s.buffer), c.compressed+len(m.Body)
+	c.smallest = min(cmp.Or(c.smallest, len(s.buffer)), len(s.buffer))
+	c.plain = c.plain + len(s.buffer)
+	c.compressed = c.compressed + len(m.Body)
 	algorithms := map[int32]workloads.Compression{protocol.SysFlagCompressionLZ4: workloads.LZ4, protocol.SysFlagCompressionZSTD: workloads.Zstd}
 	c.algorithm = cmp.Or(algorithms[m.SysFlag&protocol.SysFlagCompressionMask], workloads.Zlib)
 	return s.buffer
@@ -168,7 +176,8 @@ func (s *sample) addKind(m *protocol.Message, system map[string]string) {
 	case m.SysFlag&protocol.SysFlagTransaction == protocol.SysFlagCommit || has(protocol.PropTransactionPrepared):
 		s.transactions++
 	case has(protocol.PropTimerOutMs, protocol.PropTimerDeliverMs, protocol.PropTimerDelayMs, protocol.PropTimerDelaySec):
-		s.delays, s.timers = append(s.delays, timerDelay(m, system)), s.timers+1
+		s.delays = append(s.delays, timerDelay(m, system))
+		s.timers = s.timers + 1
 	case has(protocol.PropRealTopic):
 		s.delays = append(s.delays, time.Duration(m.StoreTimestamp-m.BornTimestamp)*time.Millisecond)
 	case has(protocol.PropShardingKey):

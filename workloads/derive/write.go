@@ -198,11 +198,14 @@ func (w *writer) writeMessages(t *written) (hasKeys bool) {
 		return cmp.Or(cmp.Compare(a.stored, b.stored), cmp.Compare(a.offset, b.offset))
 	})
 	var file bytes.Buffer
-	t.tags, t.hasProperties, hasKeys = map[string]string{}, true, true
+	t.tags = map[string]string{}
+	t.hasProperties = true
+	hasKeys = true
 	for _, m := range messages {
 		// The last message of the sample may exceed its budget by any amount.
 		if line := encodeLine(&m.Record); file.Len()+len(line) <= workloads.MaxContentSize {
-			t.tags[m.Tag], hasKeys = m.Tag, hasKeys && m.Key != ""
+			t.tags[m.Tag] = m.Tag
+			hasKeys = hasKeys && m.Key != ""
 			file.Write(line)
 		}
 	}
@@ -251,7 +254,8 @@ func (w *writer) writeSizes(s *sample) {
 		w.writeList("      values: ", "{}", values)
 	default:
 		for i := range sizeBins {
-			bin, sum := s.sizes[i*len(s.sizes)/sizeBins:(i+1)*len(s.sizes)/sizeBins], 0
+			bin := s.sizes[i*len(s.sizes)/sizeBins : (i+1)*len(s.sizes)/sizeBins]
+			sum := 0
 			for _, size := range bin {
 				sum += size
 			}
@@ -271,7 +275,8 @@ func (w *writer) writeKeys(s *sample) (hasKeys bool) {
 	var counts []int
 	keyed := 0
 	for _, use := range s.keys {
-		counts, keyed = append(counts, use.count), keyed+use.count
+		counts = append(counts, use.count)
+		keyed = keyed + use.count
 	}
 	if s.share(keyed) < 0.5 {
 		return false
@@ -345,7 +350,8 @@ func (w *writer) writeKind(t *written, hasKeys bool) {
 	prioritized := 0
 	for _, p := range slices.Sorted(maps.Keys(s.priorities)) {
 		if p < queues {
-			priorities, prioritized = append(priorities, fmt.Sprintf("%d: %s", p, percent(s.share(s.priorities[p])))), prioritized+s.priorities[p]
+			priorities = append(priorities, fmt.Sprintf("%d: %s", p, percent(s.share(s.priorities[p]))))
+			prioritized = prioritized + s.priorities[p]
 		}
 	}
 	missed := s.transactions + s.sharded + len(s.delays) + prioritized
@@ -355,10 +361,12 @@ func (w *writer) writeKind(t *written, hasKeys bool) {
 		missed = len(s.sizes) - s.transactions
 	case s.share(prioritized) >= 0.5:
 		w.writeList("    priority: ", "{}", priorities)
-		t.hasPriorities, missed = true, len(s.sizes)-prioritized
+		t.hasPriorities = true
+		missed = len(s.sizes) - prioritized
 	case hasKeys && s.isOrdered(len(t.queues)):
 		w.writef("    ordered: true   # the messages of a key are in one queue\n")
-		t.isOrdered, missed = true, missed-s.sharded
+		t.isOrdered = true
+		missed = missed - s.sharded
 	case len(s.delays) > 0:
 		slices.Sort(s.delays)
 		median := min(max(s.delays[len(s.delays)/2].Round(time.Second), time.Second), maxDelay)
@@ -366,10 +374,12 @@ func (w *writer) writeKind(t *written, hasKeys bool) {
 		if 2*s.timers < len(s.delays) { // clusters before 5.0 have only levels
 			levels := payload.DelayLevels("")
 			level := slices.Index(levels, slices.MinFunc(levels[1:], func(a, b time.Duration) int { return cmp.Compare((a - median).Abs(), (b - median).Abs()) }))
-			delay, median = fmt.Sprint("level: ", level), levels[level]
+			delay = fmt.Sprint("level: ", level)
+			median = levels[level]
 		}
 		w.writef("    delay: {%s, share: %s}   # the median, %s; the curve shows when these were due\n", delay, percent(s.share(len(s.delays))), median)
-		w.longestDelay, missed = max(w.longestDelay, median), missed-len(s.delays)
+		w.longestDelay = max(w.longestDelay, median)
+		missed = missed - len(s.delays)
 	}
 	if s.share(missed) >= 0.01 {
 		w.note(i18n.Sprintf("In topic %s, %s of the messages are of another kind than the workload sends.", t.name, percent(s.share(missed))))

@@ -62,7 +62,11 @@ func (t *trial) order() i18n.Message {
 		time.Sleep(time.Duration(handled.Add(1)%3) * 5 * time.Millisecond)
 		return nil
 	}})
-	t.send(sequence(0, total), func(n int, m *driver.Message) { m.Key, m.Queue, m.FIFO = strconv.Itoa(n%keys), int32(n%keys), true })
+	t.send(sequence(0, total), func(n int, m *driver.Message) {
+		m.Key = strconv.Itoa(n % keys)
+		m.Queue = int32(n % keys)
+		m.FIFO = true
+	})
 	var latest [keys]int
 	for _, n := range t.expect(t.consume(c), sequence(0, total)) {
 		t.check(n >= latest[n%keys], i18n.Sprintf("message %d was handled after message %d of the same key", n, latest[n%keys]))
@@ -173,7 +177,11 @@ func (t *trial) priority() i18n.Message {
 		c.Mode = driver.Pop
 	}
 	c = t.setUp(workloads.MaxPriority+1, driver.TypePriority, c)
-	t.send(sent, func(n int, m *driver.Message) { m.HasPriority, m.Priority, m.Queue = true, uint8(n), -1 })
+	t.send(sent, func(n int, m *driver.Message) {
+		m.HasPriority = true
+		m.Priority = uint8(n)
+		m.Queue = -1
+	})
 	time.Sleep(settleTime) // a message may become readable after its acknowledgement
 	got := t.expect(t.consume(c), sent)
 	evidence := i18n.Sprintf("priorities were sent as %v and arrived as %v", sent, got)
@@ -186,7 +194,8 @@ func (t *trial) trace() i18n.Message {
 	if t.Tracer == nil {
 		return t.untestable(i18n.Sprintf("rmqbench has no client that records a trace on this target"))
 	}
-	traced, key := t.name+"-traced", t.name+"-key"
+	traced := t.name + "-traced"
+	key := t.name + "-key"
 	var found atomic.Bool
 	t.consume(t.setUp(1, driver.TypeNormal, driver.ConsumerConfig{Handle: func(r *driver.Received) error {
 		found.CompareAndSwap(false, bytes.Contains(r.Body, []byte(key)))
@@ -194,7 +203,10 @@ func (t *trial) trace() i18n.Message {
 	}}))
 	t.createTopic(traced, 1, driver.TypeNormal)
 	t.startProducer(t.Tracer, driver.ProducerConfig{Topic: traced, TraceTopic: t.name})
-	t.send(all[:1], func(_ int, m *driver.Message) { m.Topic, m.Key = traced, key })
+	t.send(all[:1], func(_ int, m *driver.Message) {
+		m.Topic = traced
+		m.Key = key
+	})
 	t.poll(true, func(context.Context) error {
 		if !found.Load() {
 			return i18n.Errorf("no trace record has the key of the message")

@@ -55,11 +55,14 @@ func Run(ctx context.Context, target *Target, note func(i18n.Message)) (done []r
 		case errors.Is(err, errUntestable):
 			result.Untestable = true
 		case err != nil:
-			result.Outcome, evidence = results.Fails, i18n.MessageOf(err)
+			result.Outcome = results.Fails
+			evidence = i18n.MessageOf(err)
 		default:
 			result.Outcome = results.Works
 		}
-		result.Evidence, result.Acked, result.Delivered = evidence, t.acked, t.delivered.Load()
+		result.Evidence = evidence
+		result.Acked = t.acked
+		result.Delivered = t.delivered.Load()
 		done = append(done, result)
 	}
 	return done, leftovers

@@ -166,7 +166,8 @@ func (m *fakeMember) Close(context.Context) error {
 }
 
 func (f *fake) NewConsumer(_ context.Context, c driver.ConsumerConfig) (driver.Consumer, error) {
-	m, own := &fakeMember{fake: f, ready: make(chan struct{}), stop: make(chan struct{})}, map[string]int{}
+	m := &fakeMember{fake: f, ready: make(chan struct{}), stop: make(chan struct{})}
+	own := map[string]int{}
 	if !c.Broadcast || f.defect == "shares broadcasts" {
 		own = f.groups
 	}
@@ -188,7 +189,8 @@ func (f *fake) NewConsumer(_ context.Context, c driver.ConsumerConfig) (driver.C
 				f.locked(func() {
 					next = f.topics[c.Topic][own[c.Group]:]
 					if len(next) > 0 {
-						next, own[c.Group] = slices.Clone(next[:1]), own[c.Group]+1
+						next = slices.Clone(next[:1])
+						own[c.Group] = own[c.Group] + 1
 					}
 				})
 				if len(next) > 0 {
@@ -260,7 +262,8 @@ func TestEachDefectFailsItsExperiment(t *testing.T) {
 func TestExternalClusterIsLeftClean(t *testing.T) {
 	t.Parallel()
 	f, target := newFake("no redelivery")
-	f.topics["foreign"], target.Kill = nil, nil
+	f.topics["foreign"] = nil
+	target.Kill = nil
 	got, err := run(t, target)
 	if err != nil || len(got) != 3 || !got["failover"].Untestable || !got["persistence across kill -9"].Untestable {
 		t.Errorf("got %v, %v", got, err)
@@ -282,7 +285,8 @@ func TestDeclarations(t *testing.T) {
 		},
 	}, {}}
 	got, err := run(t, target)
-	batch, redelivery := got["batch send"], got["redelivery"]
+	batch := got["batch send"]
+	redelivery := got["redelivery"]
 	if err != nil || len(got) != 2 || batch.Outcome != results.NotOffered || batch.Untestable || batch.Evidence.Text != "one by one" ||
 		!strings.Contains(redelivery.Evidence.Text, "in the client") {
 		t.Errorf("got %v, %v", got, err)

@@ -83,7 +83,10 @@ func (t *trial) createTopic(topic string, queues int, accepts driver.MessageType
 
 // setUp creates the trial's topic and a group for c. It returns c, completed.
 func (t *trial) setUp(queues int, accepts driver.MessageType, c driver.ConsumerConfig) driver.ConsumerConfig {
-	c.Topic, c.Group, c.Threads, c.MaxReconsume = t.name, t.name+"-group", max(1, c.Threads), 3
+	c.Topic = t.name
+	c.Group = t.name + "-group"
+	c.Threads = max(1, c.Threads)
+	c.MaxReconsume = 3
 	if c.SQL == "" {
 		c.Tags = cmp.Or(c.Tags, "*")
 	}
@@ -101,7 +104,10 @@ func (t *trial) setUp(queues int, accepts driver.MessageType, c driver.ConsumerC
 
 func (t *trial) startProducer(d driver.Driver, c driver.ProducerConfig) {
 	t.outcomes = make(chan driver.Result, 1)
-	c.Group, c.Instance, c.MaxInFlight, c.Timeout = t.name+"-producer", t.name+"-producer", 1, sendTimeout
+	c.Group = t.name + "-producer"
+	c.Instance = t.name + "-producer"
+	c.MaxInFlight = 1
+	c.Timeout = sendTimeout
 	c.DelayLevels = []time.Duration{0, time.Second, delay}
 	c.Done = func(_ *driver.Message, r driver.Result) { t.outcomes <- r }
 	t.step(func(ctx context.Context) error {
@@ -155,7 +161,8 @@ type inbox struct {
 
 // consume starts a member. c.Handle may be nil.
 func (t *trial) consume(c driver.ConsumerConfig) *inbox {
-	in, handle := &inbox{}, c.Handle
+	in := &inbox{}
+	handle := c.Handle
 	c.Instance = fmt.Sprintf("%s-member-%d", t.name, len(t.consumers))
 	c.Handle = func(r *driver.Received) error {
 		t.delivered.Add(1)
@@ -172,7 +179,8 @@ func (t *trial) consume(c driver.ConsumerConfig) *inbox {
 		defer in.mu.Unlock()
 		in.numbers = append(in.numbers, n)
 		if len(in.numbers) == 1 {
-			in.first, in.queue = time.Now(), driver.Queue{Broker: r.Broker, ID: r.Queue}
+			in.first = time.Now()
+			in.queue = driver.Queue{Broker: r.Broker, ID: r.Queue}
 		}
 		return nil
 	}

@@ -83,7 +83,8 @@ func newAccess(a profiles.Access) (wire.Access, error) {
 func adminAccess(p *profiles.Profile) (wire.Access, error) {
 	a := p.Access
 	if p.AdminAccess.AccessKey != "" && !p.ClientOnly() {
-		a.AccessKey, a.SecretKey = p.AdminAccess.AccessKey, p.AdminAccess.SecretKey
+		a.AccessKey = p.AdminAccess.AccessKey
+		a.SecretKey = p.AdminAccess.SecretKey
 	}
 	return newAccess(a)
 }

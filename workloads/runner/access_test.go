@@ -103,7 +103,8 @@ func TestRecordWithoutSecrets(t *testing.T) {
 
 func TestExplainAuthError(t *testing.T) {
 	t.Parallel()
-	plain, encrypted := &profiles.Access{}, &profiles.Access{TLS: true}
+	plain := &profiles.Access{}
+	encrypted := &profiles.Access{TLS: true}
 	for _, tt := range []struct {
 		err    error
 		access *profiles.Access

@@ -26,7 +26,8 @@ type History struct {
 func (h *History) add(id string) (earlier []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	earlier, h.ids = slices.Clone(h.ids), append(h.ids, id)
+	earlier = slices.Clone(h.ids)
+	h.ids = append(h.ids, id)
 	return earlier
 }
 
@@ -88,7 +89,8 @@ func checkConsumesOnly(plan *workloads.Plan, p *profiles.Profile) error {
 	refused := false
 	for _, c := range plan.Consumers {
 		if !c.Broadcast {
-			names, refused = append(names, c.Name), refused || !p.AllowsSharing(c.Name)
+			names = append(names, c.Name)
+			refused = refused || !p.AllowsSharing(c.Name)
 		}
 	}
 	if refused {

@@ -129,8 +129,10 @@ func checkFaults(plan *workloads.Plan, p *profiles.Profile) error {
 // each. It removes nothing if no fault would remain, because the run would be pointless. Power cuts of nodes that the run
 // starts are never removed, because the run would then suggest that the data survives them.
 func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupported func(feature string) i18n.Message) []i18n.Message {
-	of, why := map[faults.Action]int{}, map[faults.Action]i18n.Message{}
-	all, omitted := plan.Faults(), 0
+	of := map[faults.Action]int{}
+	why := map[faults.Action]i18n.Message{}
+	all := plan.Faults()
+	omitted := 0
 	for _, f := range all {
 		required := f.Action == faults.PowerCut && p.Kind != profiles.External
 		if reason := unsupported(string(f.Action)); !reason.IsZero() && !required {

@@ -18,7 +18,9 @@ func Derive(ctx context.Context, o Options, cfg derive.Config) (*derive.Result, 
 	}
 	defer func() { _ = admin.Close() }()
 	topics := cfg.Topics
-	cfg.NameServers, cfg.Node, cfg.Topics = j.Profile.NameServers, admin.Node, nil
+	cfg.NameServers = j.Profile.NameServers
+	cfg.Node = admin.Node
+	cfg.Topics = nil
 	for _, name := range topics {
 		cfg.Topics = append(cfg.Topics, load.InNamespace(j.Profile.Namespace, name))
 	}

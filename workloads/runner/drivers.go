@@ -76,11 +76,13 @@ func driverCapabilities(name string, p *profiles.Profile) (driver.Capabilities, 
 	if name == "" || name == AutoDriver {
 		name = mostCapableDriver(p)
 	}
-	spec, fitting := findDriver(name), driversOf(p)
+	spec := findDriver(name)
+	fitting := driversOf(p)
 	if slices.Contains(fitting, name) {
 		return spec.Describe((&Job{Profile: p}).driverOptions(nil, nil))
 	}
-	advice, suffix := []string{"--driver " + strings.Join(fitting, "|")}, "-single"
+	advice := []string{"--driver " + strings.Join(fitting, "|")}
+	suffix := "-single"
 	if p.Kind == profiles.External {
 		suffix = "-external"
 	}
@@ -145,7 +147,8 @@ func (r *run) entryPoints(cluster profiles.Cluster) []string {
 // newClients returns the run's driver and an admin client. For RocketMQ the admin client always comes from the wire
 // driver, and bypasses proxies. In client-only mode, an observer replaces the admin client.
 func (r *run) newClients(cluster profiles.Cluster) (client driver.Driver, admin driver.Admin, err error) {
-	admin, options := noAdmin{}, r.driverOptions(r.entryPoints(cluster), r.log)
+	admin = noAdmin{}
+	options := r.driverOptions(r.entryPoints(cluster), r.log)
 	if newAdmin := r.driverSpec().NewAdmin; newAdmin != nil {
 		if admin, err = newAdmin(options); err != nil {
 			return nil, nil, explainAuthError(err, r.Profile)

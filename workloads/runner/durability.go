@@ -45,7 +45,8 @@ func (r *run) recordDurability() error {
 			settings = brokerSettings(r.result.Nodes) // DLedger's brokers may all report SLAVE
 		}
 	}
-	promise, want := r.Profile.Promise(nil), r.Profile.Durability
+	promise := r.Profile.Promise(nil)
+	want := r.Profile.Durability
 	for i, s := range settings {
 		p := r.Profile.Promise(s)
 		if i == 0 || p.Level == target.Memory || checkPromise(p, cmp.Or(want, promise.Level)) != nil {

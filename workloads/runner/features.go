@@ -85,7 +85,10 @@ func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*re
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _, _ = client.Close(), admin.Close() }()
+	defer func() {
+		_ = client.Close()
+		_ = admin.Close()
+	}()
 	if pinger, ok := admin.(driver.Pinger); ok {
 		if err := pinger.Ping(ctx); err != nil {
 			return nil, i18n.Errorf("reaching the target: %w", err)
@@ -100,7 +103,8 @@ func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*re
 	}
 	for _, n := range r.describeNodes(ctx, cluster) {
 		if n.Role == profiles.RoleBroker {
-			target.Brokers[n.Name], result.Version = n.Address, cmp.Or(result.Version, n.Version)
+			target.Brokers[n.Name] = n.Address
+			result.Version = cmp.Or(result.Version, n.Version)
 			target.Capabilities = append(target.Capabilities, r.brokerCapabilities(n))
 		}
 	}

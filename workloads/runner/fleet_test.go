@@ -18,7 +18,8 @@ func awaitFleet(t *testing.T, n int) (*Fleet, string, <-chan error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fleet, done := NewFleet(n), make(chan error, 1)
+	fleet := NewFleet(n)
+	done := make(chan error, 1)
 	t.Cleanup(fleet.Close)
 	go func() { done <- fleet.Await(t.Context(), listener, "secret") }()
 	return fleet, listener.Addr().String(), done
@@ -43,8 +44,10 @@ func TestFleetAdmitsOnlyItsToken(t *testing.T) {
 
 func TestFleetRejectsGenerators(t *testing.T) {
 	t.Parallel()
-	own, older := identifyTool(), identifyTool()
-	older.Version, older.Commit = "v0.0.1", "abc"
+	own := identifyTool()
+	older := identifyTool()
+	older.Version = "v0.0.1"
+	older.Commit = "abc"
 	for want, hellos := range map[string][]hello{
 		"generator 0 (pod) is rmqbench v0.0.1":  {{0, "pod", older}},
 		"generator 2 (pod) was not expected":    {{2, "pod", own}},
@@ -82,9 +85,11 @@ func TestLocalGeneratorThatExits(t *testing.T) {
 // A generator that has left while others were awaited is replaced by the next one.
 func TestGeneratorJoinsAgain(t *testing.T) {
 	t.Parallel()
-	listener, joined := must(net.Listen("tcp", "127.0.0.1:0")), make(chan int)
+	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	joined := make(chan int)
 	fleet := NewFleet(2)
-	fleet.Elsewhere, fleet.Joined = true, func(index int, _ string) { joined <- index }
+	fleet.Elsewhere = true
+	fleet.Joined = func(index int, _ string) { joined <- index }
 	defer fleet.Close()
 	awaited := make(chan error)
 	go func() { awaited <- fleet.Await(t.Context(), listener, "secret") }()

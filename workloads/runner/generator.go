@@ -159,7 +159,8 @@ func (a *assignment) serve(conn *rpc.Conn) (stop func(), err error) {
 // forwardLog returns a logger whose lines go to the log of the coordinator's run. flush ends the forwarding, and returns
 // when the lines logged so far have been sent.
 func forwardLog(conn *rpc.Conn, index int) (log *slog.Logger, flush func()) {
-	queue, done := &lineQueue{lines: make(chan string, 1000)}, make(chan struct{})
+	queue := &lineQueue{lines: make(chan string, 1000)}
+	done := make(chan struct{})
 	log = slog.New(slog.NewTextHandler(queue, nil)).With("generator", index)
 	go func() {
 		defer close(done)

@@ -125,8 +125,10 @@ type Job struct {
 // Prepare loads the workload and the profile, and checks that the workload, the profile and the driver are compatible.
 // Errors in the input wrap ErrUsage; errors in the workload file also wrap *workloads.Errors.
 func Prepare(o Options) (*Job, error) {
-	o.Profile, o.Driver = cmp.Or(o.Profile, profiles.DefaultName), cmp.Or(o.Driver, AutoDriver)
-	o.Abort, o.History = cmp.Or(o.Abort, context.Background()), cmp.Or(o.History, new(History))
+	o.Profile = cmp.Or(o.Profile, profiles.DefaultName)
+	o.Driver = cmp.Or(o.Driver, AutoDriver)
+	o.Abort = cmp.Or(o.Abort, context.Background())
+	o.History = cmp.Or(o.History, new(History))
 	if o.Remote != nil {
 		o.Fleet = o.Remote.fleet
 	}
@@ -153,7 +155,8 @@ func Prepare(o Options) (*Job, error) {
 			"name a running cluster with --namesrv or --endpoint, or omit --listen", j.Profile.Name)
 	}
 	if o.Driver == AutoDriver {
-		j.Options.Driver, j.guessedDriver = j.chooseDriver(), o.Remote != nil
+		j.Options.Driver = j.chooseDriver()
+		j.guessedDriver = o.Remote != nil
 	}
 	if j.Profile.Access.CA != "" && j.driverSpec().SkipsTLSVerification {
 		return nil, usagef("tlsCA: the driver %s does not verify certificates; omit tlsCA, or use --driver wire", j.Options.Driver)
@@ -190,7 +193,8 @@ func Prepare(o Options) (*Job, error) {
 // newOperator returns the operator that carries out the faults of an external target. It fails if the job's faults
 // delete pods, and the user has not allowed pod faults or lacks the permissions.
 func (j *Job) newOperator() (*profiles.LocalOperator, error) {
-	o, operator := &j.Options, &profiles.LocalOperator{Profile: j.Profile}
+	o := &j.Options
+	operator := &profiles.LocalOperator{Profile: j.Profile}
 	switch {
 	case !j.Profile.HasPods() || len(j.Plan.Faults()) == 0:
 	case !o.AllowPodFaults:
@@ -215,7 +219,8 @@ func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {
 		return nil, sets, UsageError(err)
 	}
 	if p.IsPeer() { // the workload's broker settings apply only to RocketMQ
-		sets.unused, plan.Broker = requiredOfExternal(plan), nil
+		sets.unused = requiredOfExternal(plan)
+		plan.Broker = nil
 	}
 	return plan, sets, nil
 }

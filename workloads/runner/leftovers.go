@@ -50,7 +50,8 @@ func (j *Job) findLeftovers(ctx context.Context, inventory driver.Inventory) (de
 	if err != nil {
 		return nil, err
 	}
-	byRun, pattern := map[string]Leftover{}, ownNames(j.Profile.Namespace)
+	byRun := map[string]Leftover{}
+	pattern := ownNames(j.Profile.Namespace)
 	for i, name := range slices.Concat(topics, groups) {
 		match := pattern.FindStringSubmatch(name)
 		if match == nil {

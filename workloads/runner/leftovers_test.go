@@ -11,7 +11,8 @@ import (
 func TestOwnNames(t *testing.T) {
 	t.Parallel()
 	const id = "20260102T150405-0a1b2c"
-	topic, group := load.OwnName("", "orders", id), load.OwnName("", "billing", id)
+	topic := load.OwnName("", "orders", id)
+	group := load.OwnName("", "billing", id)
 	for name, want := range map[string]string{
 		topic: id, topic + "-17": id, "%DLQ%" + group: id, "%RETRY%" + group + "_" + topic: id, "%RETRY%" + group + "+" + topic: id,
 		load.OwnName("", strings.Repeat("long", 30), id): id, "rmqbench-" + id + "-3-group": id,

@@ -37,7 +37,8 @@ func (j *Job) pack(plan *workloads.Plan) (p packedJob, err error) {
 		Driver: j.Options.Driver, Set: RedactSets(j.Options.Set), Verbose: j.Options.Verbose, Pprof: j.Options.Pprof,
 	}
 	for _, producer := range plan.Producers {
-		p.Bodies, p.Records = append(p.Bodies, producer.Content.Data), append(p.Records, producer.Content.Records)
+		p.Bodies = append(p.Bodies, producer.Content.Data)
+		p.Records = append(p.Records, producer.Content.Records)
 	}
 	for _, phase := range plan.Phases {
 		for _, arrivals := range phase.Arrivals {
@@ -64,11 +65,13 @@ func tlsFiles(a *profiles.Access) map[string]*string {
 func (p *packedJob) unpack(dir string) (j *Job, err error) {
 	p.Plan.Notes = p.Notes
 	for i, body := range p.Bodies {
-		p.Plan.Producers[i].Content.Data, p.Plan.Producers[i].Content.Records = body, p.Records[i]
+		p.Plan.Producers[i].Content.Data = body
+		p.Plan.Producers[i].Content.Records = p.Records[i]
 	}
 	for _, phase := range p.Plan.Phases {
 		for i := range phase.Arrivals {
-			phase.Arrivals[i].Times, p.Traces = p.Traces[0], p.Traces[1:]
+			phase.Arrivals[i].Times = p.Traces[0]
+			p.Traces = p.Traces[1:]
 		}
 	}
 	for name, path := range tlsFiles(&p.Profile.Access) {

@@ -70,7 +70,8 @@ func (p *profiler) startNodes(measuring, abort context.Context) (others []string
 	context.AfterFunc(measuring, func() {
 		time.AfterFunc(pprofTimeout, func() { cancel(i18n.Errorf("nothing was received for %s", pprofTimeout)) })
 	})
-	p.measuring, p.deadline = measuring, deadline
+	p.measuring = measuring
+	p.deadline = deadline
 	for _, n := range p.cluster.Nodes() {
 		if n.Kind == profiles.Go {
 			p.recording.Go(func() { p.profileNode(n.Name) })

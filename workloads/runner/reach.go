@@ -104,7 +104,8 @@ func (j *Job) adviseOn(p *port) (advice i18n.Message) {
 func (r *run) checkRoutes(ctx context.Context) error {
 	client := wire.NewInspector(r.access)
 	defer client.Close()
-	topics, masters := []string{}, map[string]string{}
+	topics := []string{}
+	masters := map[string]string{}
 	if r.Profile.ClientOnly() {
 		for _, t := range r.Plan.Topics {
 			topics = append(topics, r.existingName(t))
@@ -175,7 +176,8 @@ func (r *run) advertisedOverGRPC(ctx context.Context, endpoint, topic string) (m
 	if err != nil {
 		return nil, err
 	}
-	client, all := proxies.Producer(topic), map[string]string{}
+	client := proxies.Producer(topic)
+	all := map[string]string{}
 	queues, err := client.Route(ctx, proxies.Resource(topic))
 	for _, q := range queues {
 		if address := client.Address(q); address != "" {
@@ -265,7 +267,8 @@ const handshakeTimeout = 10 * time.Second
 // checkHandshake returns an error that explains why an external peer (a system other than RocketMQ) does not accept a
 // client. The client libraries' own errors are cryptic when the port is wrong.
 func (r *run) checkHandshake(ctx context.Context, cluster profiles.Cluster) error {
-	d, options := r.driverSpec(), r.driverOptions(r.entryPoints(cluster), r.log)
+	d := r.driverSpec()
+	options := r.driverOptions(r.entryPoints(cluster), r.log)
 	admin, err := d.NewAdmin(options)
 	if err != nil {
 		return err

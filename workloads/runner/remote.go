@@ -128,7 +128,10 @@ func (c *Remote) explainBroken(ctx context.Context, err error) error {
 // measureRemotely replaces measure for a job with a Remote. If the connection ends before the run does, r.result is
 // the last run.json that was mirrored, and Open recovers the rest as it does for a killed run.
 func (r *run) measureRemotely(ctx context.Context) (err error) {
-	remote, abort, operator := r.Options.Remote, r.Options.Abort, r.operator.(*profiles.LocalOperator) // see Prepare
+	// see Prepare
+	remote := r.Options.Remote
+	abort := r.Options.Abort
+	operator := r.operator.(*profiles.LocalOperator)
 	serveOperator(remote.conn, operator)
 	confirmMethod.Handle(remote.conn, func(_ context.Context, consequences i18n.Message) (rpc.None, error) {
 		return rpc.None{}, r.Options.confirm(ctx, consequences)
@@ -157,7 +160,8 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 	if unread != nil {
 		return errors.Join(err, unread)
 	}
-	r.result, mirrored.Image = &mirrored, remote.image
+	r.result = &mirrored
+	mirrored.Image = remote.image
 	if mirrored.Finished.IsZero() {
 		mirrored.Verdict = results.Verdict{} // drop the reason "unfinished"; err is the real reason
 		if timeline, err := os.Stat(filepath.Join(r.dir, results.TimelineFile)); err != nil || timeline.Size() == 0 {
@@ -178,7 +182,8 @@ func (r *run) measureRemotely(ctx context.Context) (err error) {
 
 // followRemote starts the run, and then copies its files and relays its events until it ends.
 func (r *run) followRemote(ctx context.Context) (outcome, error) {
-	remote, abort := r.Options.Remote, r.Options.Abort
+	remote := r.Options.Remote
+	abort := r.Options.Abort
 	job, err := r.pack(r.Plan)
 	if err != nil {
 		return outcome{}, err

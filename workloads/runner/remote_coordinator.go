@@ -143,7 +143,8 @@ func ServeCoordinator(ctx context.Context, stream io.ReadWriteCloser, listener n
 func awaitAttach(ctx context.Context, stream io.ReadWriteCloser) (io.ReadWriteCloser, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, attachTimeout, i18n.Errorf("nothing was received for %s", attachTimeout))
 	defer cancel()
-	in, peeked := bufio.NewReader(stream), make(chan error, 1)
+	in := bufio.NewReader(stream)
+	peeked := make(chan error, 1)
 	go func() {
 		_, err := in.Peek(1)
 		peeked <- err
@@ -178,7 +179,10 @@ func (c *coordinator) start(ctx context.Context, conn *rpc.Conn, request startRe
 	}
 	events := &eventQueue{make(chan event, 1024), conn.Context()}
 	o := &job.Options
-	o.Out, o.Fleet, o.History, o.Abort = filepath.Join(c.dir, "run"), c.fleet, &c.history, conn.Context()
+	o.Out = filepath.Join(c.dir, "run")
+	o.Fleet = c.fleet
+	o.History = &c.history
+	o.Abort = conn.Context()
 	o.Confirm = func(ctx context.Context, consequences i18n.Message) error {
 		_, err := confirmMethod.Call(ctx, conn, consequences)
 		return err

@@ -129,7 +129,8 @@ func TestRemoteRuns(t *testing.T) {
 		o := rig.options(t, "duration: 500ms")
 		var created string
 		var states []BrokerState
-		o.Created, o.Inspect = func(dir string) { created = dir }, func(s BrokerState) { states = append(states, s) }
+		o.Created = func(dir string) { created = dir }
+		o.Inspect = func(s BrokerState) { states = append(states, s) }
 		w := &loadWatcher{underLoad: func() {
 			if f := results.Follow(os.DirFS(o.Out), o.Out); f.Refresh() != nil || len(f.Points) == 0 || !results.IsRunning(os.DirFS(o.Out)) {
 				t.Errorf("the run cannot be followed: %+v", f.Record)
@@ -161,7 +162,8 @@ func TestRemoteRuns(t *testing.T) {
 // The profiles of a remote run are copied. All its processes are this one, which can record one CPU profile at a time.
 func TestRemotePprof(t *testing.T) {
 	t.Parallel()
-	o, w := newRemoteRig(t, refbroker.Config{}).options(t, "duration: 500ms"), &loadWatcher{underLoad: func() {}}
+	o := newRemoteRig(t, refbroker.Config{}).options(t, "duration: 500ms")
+	w := &loadWatcher{underLoad: func() {}}
 	o.Pprof = true
 	if _, err := must(Prepare(o)).Run(t.Context(), w); err != nil {
 		t.Fatal(err)
@@ -197,7 +199,8 @@ func TestRemoteRunEndsEarly(t *testing.T) {
 			defer cancelAbort()
 			o := rig.options(t, "duration: 1h")
 			o.Abort = abort
-			interrupt, cut := func() { cancel(errors.New("Ctrl-C")) }, func() { _ = rig.stream.Close() }
+			interrupt := func() { cancel(errors.New("Ctrl-C")) }
+			cut := func() { _ = rig.stream.Close() }
 			rec, err := must(Prepare(o)).Run(ctx, &loadWatcher{underLoad: map[string]func(){
 				"interrupt": interrupt, "abort": func() {
 					interrupt()
@@ -297,7 +300,8 @@ func TestCoordinatorGivesUp(t *testing.T) {
 // A job arrives with the contents of its files, and with values that are set to zero.
 func TestPackedJob(t *testing.T) {
 	t.Parallel()
-	dir, server := t.TempDir(), httptest.NewTLSServer(nil)
+	dir := t.TempDir()
+	server := httptest.NewTLSServer(nil)
 	server.Close()
 	ca := writeFile(t, dir, "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
 	writeFile(t, dir, "body.txt", strings.Repeat("text ", 100))
@@ -365,7 +369,8 @@ func TestRemoteAsksForConsent(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, refusal := range []error{errors.New("no"), nil} {
-		o, asked := rig.options(t, "duration: 100ms"), make(chan string, 1)
+		o := rig.options(t, "duration: 100ms")
+		asked := make(chan string, 1)
 		o.Set = []string{"namesrv=" + rig.cluster.NameServer(), "provision=false", "consumers={}"}
 		o.Confirm = func(_ context.Context, consequences i18n.Message) error {
 			asked <- consequences.Text

@@ -133,7 +133,8 @@ func (r *run) withLog(ctx context.Context, measure func(context.Context) error) 
 	defer logFile.Close()
 
 	// Clients log their errors, and must not wait for the disk.
-	lines, direct := spool.New(maxLogLines), slog.New(slog.NewTextHandler(logFile, nil))
+	lines := spool.New(maxLogLines)
+	direct := slog.New(slog.NewTextHandler(logFile, nil))
 	defer lines.Flush()
 	r.logFile = spool.Writer{Queue: lines, To: logFile, ReportSkip: func(n int) {
 		direct.Warn("lines of the log were dropped", "count", n)
@@ -183,7 +184,8 @@ func (r *run) finish(problem error) (*results.Record, error) {
 			rec = &results.Record{Dir: r.dir}
 		}
 		r.conclude(unsaved)
-		rec.Run, rec.Recovered = results.WithoutSecrets(*r.result), false
+		rec.Run = results.WithoutSecrets(*r.result)
+		rec.Recovered = false
 	case err != nil:
 		return nil, errors.Join(problem, i18n.Errorf("reading the result back: %w", err))
 	}
@@ -264,7 +266,8 @@ func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles
 	data := brokerDataDir(cluster.Nodes(), r.dir)
 	r.result.Environment = results.Probe(data)
 	if external { // the brokers' data is not on this machine
-		r.result.Environment.Filesystem, r.result.Environment.Disk = "", results.Disk{}
+		r.result.Environment.Filesystem = ""
+		r.result.Environment.Disk = results.Disk{}
 	} else if text := warnInMemory(r.result.Environment, data); !text.IsZero() {
 		r.observer.Note(text)
 	}
@@ -448,9 +451,14 @@ func (r *run) targetRunID() string {
 func (r *run) adoptMeasured(m *judge.Measurement) {
 	known, measured := r.result, m.Run
 	known.Profile.Unknown = measured.Profile.Unknown
-	measured.Schema, measured.ID, measured.Tool, measured.Workload = known.Schema, known.ID, known.Tool, known.Workload
-	measured.Profile, measured.Driver, measured.Environment, measured.Calibration = known.Profile, known.Driver,
-		known.Environment, known.Calibration
+	measured.Schema = known.Schema
+	measured.ID = known.ID
+	measured.Tool = known.Tool
+	measured.Workload = known.Workload
+	measured.Profile = known.Profile
+	measured.Driver = known.Driver
+	measured.Environment = known.Environment
+	measured.Calibration = known.Calibration
 	measured.Nodes = mergeNodeSettings(measured.Nodes, known.Nodes)
 
 	m.Notes = slices.Concat(m.Notes, r.Warnings, r.found)

@@ -28,7 +28,8 @@ func TestUnsavedResult(t *testing.T) {
 		t.Fatal(err)
 	}
 	measured := *begun
-	measured.Finished, measured.Verdict.Status = testNow.Add(time.Second), results.Valid
+	measured.Finished = testNow.Add(time.Second)
+	measured.Verdict.Status = results.Valid
 	measured.Phases = []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}}}
 	rec, err := (&run{dir: dir, result: &measured, writer: w}).finish(nil)
 	if err == nil || !strings.Contains(err.Error(), "saving the result in "+dir) || rec == nil || rec.Run.Phases[0].Operations[0].Count != 4321 {
@@ -44,7 +45,8 @@ func TestRunIDsAreUnique(t *testing.T) {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) { // the clock does not advance
-		first, second := j.WithOut(t.TempDir()).newRun(nil, nil), j.WithOut(t.TempDir()).newRun(nil, nil)
+		first := j.WithOut(t.TempDir()).newRun(nil, nil)
+		second := j.WithOut(t.TempDir()).newRun(nil, nil)
 		if err := errors.Join(first.createRecord(), second.createRecord(), first.writer.Close(), second.writer.Close()); err != nil {
 			t.Fatal(err)
 		}

@@ -139,7 +139,8 @@ func groupByVariant(jobs []*Job) (variants [][]*Job) {
 			return a.Profile == b.Profile && a.Driver == b.Driver && slices.Equal(a.Set, b.Set)
 		})
 		if i < 0 {
-			i, variants = len(variants), append(variants, nil)
+			i = len(variants)
+			variants = append(variants, nil)
 		}
 		variants[i] = append(variants[i], j)
 	}
@@ -342,7 +343,8 @@ func SeriesDiff(own, kept *results.Run) i18n.Message {
 // never started, is accepted. With a Remote every environment is accepted, because Kubernetes chooses the
 // machines.
 func (o *Options) CheckSameMachine(dir string, kept results.Environment) error {
-	there, here := describeMachine(kept), describeMachine(results.Probe(dir))
+	there := describeMachine(kept)
+	here := describeMachine(results.Probe(dir))
 	if kept.Cores == 0 || o.Remote != nil || there == here {
 		return nil
 	}

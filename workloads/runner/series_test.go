@@ -60,7 +60,10 @@ func TestResume(t *testing.T) {
 	cut := func(r *results.Run) {
 		r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"cut"}}
 	}
-	killed := func(r *results.Run) { r.Finished, r.Verdict = time.Time{}, results.Verdict{} }
+	killed := func(r *results.Run) {
+		r.Finished = time.Time{}
+		r.Verdict = results.Verdict{}
+	}
 	otherMachine := func(r *results.Run) { r.Environment = results.Environment{Cores: 2, CPU: "x"} }
 	tests := []struct {
 		name      string
@@ -157,7 +160,9 @@ func TestIdleWaiter(t *testing.T) {
 		{"nobody tells", nil, 0, true, errors.New("no /proc")},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			began, busy, at := time.Now(), 0.0, 0
+			began := time.Now()
+			busy := 0.0
+			at := 0
 			q := &idleWaiter{limit: 10 * time.Second, cpuTimes: func() (float64, float64, error) {
 				for ; at < int(time.Since(began)/time.Second); at++ {
 					busy += tt.share[min(at, len(tt.share)-1)]

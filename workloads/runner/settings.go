@@ -115,7 +115,8 @@ var errNotEffective = i18n.Errorf("a setting is not in force")
 func (r *run) verifySettings(written map[string]string, nodes []results.Node) error {
 	advice := i18n.Sprintf(
 		"rmqbench does not change an external cluster: change its brokers, or run without the workload's settings (--set 'broker={}')")
-	external, required := r.Profile.Kind == profiles.External, requiredOfExternal(r.Plan)
+	external := r.Profile.Kind == profiles.External
+	required := requiredOfExternal(r.Plan)
 	if external && len(required) > 0 && brokerSettings(nodes) == nil {
 		return i18n.Errorf("the workload has broker settings, and no broker reports its own to compare them with\n%s", advice)
 	}
@@ -248,7 +249,8 @@ var timingForms = map[string]*regexp.Regexp{
 // value that the user declared, or else "". It returns a usage error if the plan uses a delay level that messageDelayLevel
 // lacks.
 func (r *run) timingSettings() (map[string]string, error) {
-	all, brokers := map[string]string{}, brokerSettings(r.result.Nodes)
+	all := map[string]string{}
+	brokers := brokerSettings(r.result.Nodes)
 	for key := range timingForms {
 		differs := func(b map[string]string) bool { return b[key] != brokers[0][key] }
 		all[key] = r.overrides.declared[key]

@@ -124,7 +124,10 @@ func (h *SharedTarget) acquire(ctx context.Context, r *run, opt profiles.Options
 	if err != nil {
 		return nil, err
 	}
-	h.running, h.config, h.owner, r.owner = up, with, r.owner, nil
+	h.running = up
+	h.config = with
+	h.owner = r.owner
+	r.owner = nil
 	return borrowedCluster{up}, nil
 }
 
@@ -138,7 +141,8 @@ func (h *SharedTarget) Close(ctx context.Context) {
 		_ = h.running.Stop(ctx) // the runs on this target are already saved
 		_ = h.owner.Close()
 	}
-	h.running, h.owner = nil, nil
+	h.running = nil
+	h.owner = nil
 }
 
 // borrowedCluster wraps a shared target. Stop has no effect unless the run is aborted.
@@ -329,7 +333,8 @@ func mergeNodeSettings(watched, reported []results.Node) []results.Node {
 			watched = append(watched, t)
 			continue
 		}
-		watched[i].Settings, watched[i].Command = t.Settings, cmp.Or(watched[i].Command, t.Command)
+		watched[i].Settings = t.Settings
+		watched[i].Command = cmp.Or(watched[i].Command, t.Command)
 		watched[i].Version = cmp.Or(watched[i].Version, t.Version)
 	}
 	return watched
@@ -356,13 +361,15 @@ func (r *run) inspect(ctx context.Context, cluster profiles.Cluster) {
 	client := wire.NewInspector(r.adminAccess)
 	defer client.Close()
 	brokers := r.listBrokers(ctx, client, cluster)
-	state, known := BrokerState{Masters: len(brokers)}, len(brokers) > 0
+	state := BrokerState{Masters: len(brokers)}
+	known := len(brokers) > 0
 	for _, replicas := range brokers {
 		state.Replicas = max(state.Replicas, len(replicas))
 		known = known && !r.Profile.ClientOnly()
 		if known {
 			end, err := client.LogEnd(ctx, replicas[0])
-			state.LogBytes, known = state.LogBytes+end, err == nil
+			state.LogBytes = state.LogBytes + end
+			known = err == nil
 		}
 	}
 	if !known {

@@ -38,7 +38,8 @@ nodes: [{name: n, role: namesrv}, {name: m, role: broker, conf: m.conf, settings
 	if err != nil {
 		t.Fatal(err)
 	}
-	master, slave := j.Profile.Nodes[1], j.Profile.Nodes[2]
+	master := j.Profile.Nodes[1]
+	slave := j.Profile.Nodes[2]
 	if m := master.Settings; master.Group() != "east" || m["deleteWhen"] != "05" || m["fileReservedTime"] != "120" ||
 		m["flushDiskType"]+m["listenPort"]+m["storePathCommitLog"]+m["abortFile"] != "" {
 		t.Errorf("master: %v", m)

@@ -38,7 +38,9 @@ func (m Matrix) Prepare(base Options) (jobs []*Job, err error) {
 					return nil, cmp.Or(err, usagef("--profile lists an empty name"))
 				}
 				o := base
-				o.Profile, o.Driver, o.Set = profile, driver, slices.Concat(common, sets)
+				o.Profile = profile
+				o.Driver = driver
+				o.Set = slices.Concat(common, sets)
 				j, err := Prepare(o)
 				if err != nil {
 					return nil, explainUnknown(vary, err)
@@ -77,7 +79,8 @@ func variantDir(profile, driver string, sets []string) string {
 
 // checkDistinct rejects variants whose runs could not be distinguished afterwards.
 func checkDistinct(jobs []*Job) error {
-	byName, byDir := map[string]string{}, map[string]bool{}
+	byName := map[string]string{}
+	byDir := map[string]bool{}
 	for _, j := range jobs {
 		o := &j.Options
 		name := strings.Join(append([]string{j.Profile.Name, o.Driver}, o.Set...), "\x00")
@@ -89,7 +92,8 @@ func checkDistinct(jobs []*Job) error {
 		case byDir[o.Out]:
 			return usagef("two variants would be saved in one directory, %s: rename one of the files", o.Out)
 		}
-		byName[name], byDir[o.Out] = o.Profile, true
+		byName[name] = o.Profile
+		byDir[o.Out] = true
 	}
 	return nil
 }
@@ -155,7 +159,9 @@ func parseAxes(workload string, set, vary []string) ([]axis, error) {
 // splitValues splits at commas outside brackets and quotes.
 func splitValues(list string) []string {
 	var out []string
-	depth, quote, from := 0, rune(0), 0
+	depth := 0
+	quote := rune(0)
+	from := 0
 	for i, r := range list {
 		switch {
 		case quote != 0:
@@ -169,7 +175,8 @@ func splitValues(list string) []string {
 		case r == '}' || r == ']':
 			depth--
 		case r == ',' && depth == 0:
-			out, from = append(out, strings.TrimSpace(list[from:i])), i+1
+			out = append(out, strings.TrimSpace(list[from:i]))
+			from = i + 1
 		}
 	}
 	return append(out, strings.TrimSpace(list[from:]))

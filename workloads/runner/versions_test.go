@@ -77,7 +77,8 @@ func TestExternalVersions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, client := &run{Job: j, log: slog.New(slog.DiscardHandler)}, wire.NewInspector(j.access)
+	r := &run{Job: j, log: slog.New(slog.DiscardHandler)}
+	client := wire.NewInspector(j.access)
 	defer client.Close()
 	for number, want := range map[int32]string{0: "", 407: "4.9.7", 477: "5.3.2", 513: "5.5.0", 532: "5.6.0-SNAPSHOT", 615: "6.0.1"} {
 		nodes := []results.Node{{Name: "b", Role: "broker", Address: rejectingNode(t, number)}}
@@ -108,7 +109,8 @@ func TestJavaSettingsInComparison(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("variants %q", got)
 	}
-	m.Profiles, m.Vary = []string{"go-single", "go-controller"}, nil
+	m.Profiles = []string{"go-single", "go-controller"}
+	m.Vary = nil
 	if _, err := m.Prepare(base); !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), "applies only to profiles with Java nodes") {
 		t.Errorf("without a Java profile: %v", err)
 	}

@@ -47,7 +47,8 @@ func Unwrap(w io.Writer) io.Writer {
 func (w *Writer) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	rest, tag := append(w.pending, p...), []byte(ControlTag)
+	rest := append(w.pending, p...)
+	tag := []byte(ControlTag)
 	out := make([]byte, 0, len(rest))
 	for utf8.FullRune(rest) && string(rest) != "\r" {
 		r, n := utf8.DecodeRune(rest)
@@ -58,7 +59,8 @@ func (w *Writer) Write(p []byte) (int, error) {
 		case !isControl(r), r == '\r' && next[0] == '\n':
 			out = append(out, char...)
 		case bytes.HasPrefix(next, tag):
-			out, next = append(out, char...), next[len(tag):]
+			out = append(out, char...)
+			next = next[len(tag):]
 		default:
 			out = fmt.Appendf(out, `\u%04x`, r)
 		}

@@ -44,7 +44,8 @@ func (s *server) promise(broker, switches map[string]string) target.Promise {
 	p := target.Promise{Level: target.Fsync, Settings: maps.Clone(switches)}
 	for key, syncing := range switches {
 		if value, set := broker[key]; set && !strings.EqualFold(value, syncing) {
-			p.Level, p.Settings[key] = target.Memory, value
+			p.Level = target.Memory
+			p.Settings[key] = value
 		}
 	}
 	return p

@@ -63,7 +63,8 @@ func (*artemis) Tune(level target.Durability) (target.Tuning, error) {
 func (a *artemis) Promise(broker map[string]string) target.Promise {
 	p := a.promise(broker, map[string]string{"journal-datasync": "true", "journal-sync-non-transactional": "true", "persistence-enabled": "true"})
 	if len(a.Spec.Nodes) > 1 && p.Settings["persistence-enabled"] == "true" {
-		p.Level, p.Settings["ha-policy"] = target.Replicated, "replication"
+		p.Level = target.Replicated
+		p.Settings["ha-policy"] = "replication"
 		p.Note = i18n.Sprintf("while its backup is away, the active server acknowledges alone")
 	}
 	return p

@@ -66,7 +66,8 @@ func (c *classic) Launcher(ctx context.Context) (target.Launcher, error) { retur
 
 func (c *classic) Configure(node int, all []target.Placement) target.Launch {
 	at := all[node]
-	launch, source := c.Launch(node, at), filepath.Join(at.Dir, "Classic.java")
+	launch := c.Launch(node, at)
+	source := filepath.Join(at.Dir, "Classic.java")
 	launch.Argv = append(launch.Argv, source, at.ConfigFile, at.Address())
 	launch.Env = []string{"ACTIVEMQ_USER=" + c.Spec.Access.AccessKey, "ACTIVEMQ_PASSWORD=" + c.Spec.Access.SecretKey}
 	launch.Files = map[string][]byte{source: classicMain, at.ConfigFile: target.FormatSettings(launch.Settings)}

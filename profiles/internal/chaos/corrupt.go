@@ -54,7 +54,9 @@ func damageFile(root *os.Root, name string, damage faults.Damage) (i18n.Message,
 	if err != nil || written == 0 {
 		return i18n.None, err
 	}
-	offset, bit, b := rand.N(written), rand.N(8), make([]byte, 1)
+	offset := rand.N(written)
+	bit := rand.N(8)
+	b := make([]byte, 1)
 	if damage == faults.Truncate {
 		return i18n.Sprintf("truncated %s at byte %d of %d written", name, offset, written), f.Truncate(offset)
 	}

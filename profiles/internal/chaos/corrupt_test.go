@@ -18,7 +18,8 @@ func TestCorrupt(t *testing.T) {
 	const written = 100
 	content := append(bytes.Repeat([]byte("x"), written), make([]byte, 3<<20)...)
 	for _, damage := range []faults.Damage{"", faults.Truncate, faults.Delete} {
-		dir, outside := t.TempDir(), filepath.Join(t.TempDir(), "outside")
+		dir := t.TempDir()
+		outside := filepath.Join(t.TempDir(), "outside")
 		log := filepath.Join(dir, "log")
 		if err := errors.Join(os.Mkdir(log, 0o755), os.WriteFile(log+"/0", content, 0o600), os.WriteFile(log+"/1", content[written:], 0o600),
 			os.WriteFile(outside, content, 0o600), os.Symlink(outside, log+"/2"), os.WriteFile(dir+"/other", content, 0o600)); err != nil {

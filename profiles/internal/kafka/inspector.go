@@ -52,7 +52,8 @@ func (in inspector) fetchMetadata(ctx context.Context) (kadm.Metadata, error) {
 // and could be elected, for which a majority of the controllers has to remain without the master.
 func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 	metadata, err := in.fetchMetadata(ctx)
-	led, behind := map[int32]int{}, map[int32]bool{}
+	led := map[int32]int{}
+	behind := map[int32]bool{}
 	metadata.Topics.EachPartition(func(p kadm.PartitionDetail) {
 		if !metadata.Topics[p.Topic].IsInternal {
 			led[p.Leader]++
@@ -61,12 +62,14 @@ func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 			behind[id] = behind[id] || !slices.Contains(p.ISR, id)
 		}
 	})
-	group, most := target.Group{Name: target.PeerGroup}, -1
+	group := target.Group{Name: target.PeerGroup}
+	most := -1
 	for _, b := range metadata.Brokers {
 		address := net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 		group.Replicas = append(group.Replicas, target.Replica{Address: address, ID: int64(b.NodeID), InSync: !behind[b.NodeID], Offset: -1})
 		if led[b.NodeID] > most {
-			group.Master, most = address, led[b.NodeID]
+			group.Master = address
+			most = led[b.NodeID]
 		}
 	}
 	if in.Spec.Kind != target.External && len(group.Replicas)-1 <= len(in.nodes())/2 {

@@ -95,7 +95,8 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 	for id, at := range all {
 		voters = append(voters, fmt.Sprintf("%d@%s:%d", id, target.Loopback, at.Port+1))
 	}
-	at, settings := all[node], a.Spec.BrokerSettings(node, a.Options.Overrides)
+	at := all[node]
+	settings := a.Spec.BrokerSettings(node, a.Options.Overrides)
 	maps.Copy(settings, map[string]string{
 		"process.roles": "broker,controller", "node.id": strconv.Itoa(node), "log.dirs": filepath.Join(at.Dir, "data"),
 		"listeners":                 fmt.Sprintf("BROKER://%s,CONTROLLER://%s:%d", at.Address(), target.Loopback, at.Port+1),
@@ -107,7 +108,8 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 		[]string{"kafka.tools.StorageTool", "format", "--ignore-formatted", "-t", clusterID, "-c", at.ConfigFile})
 	launch.Argv = append(launch.Argv, "kafka.Kafka", at.ConfigFile)
 	launch.Files = map[string][]byte{at.ConfigFile: bytes.ReplaceAll(target.FormatSettings(settings), []byte(`\`), []byte(`\\`))}
-	launch.ReadyLine, launch.StopTimeout = "Kafka Server started", stopTimeout
+	launch.ReadyLine = "Kafka Server started"
+	launch.StopTimeout = stopTimeout
 	launch.CheckLog = func(log string) error { return checkKeys(settings, log) }
 	return launch
 }

@@ -39,7 +39,9 @@ func Run(ctx context.Context, program string, args []string, env ...string) (str
 	var out bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = append(os.Environ(), env...)
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &out, outputTimeout
+	cmd.Stdout = &out
+	cmd.Stderr = &out
+	cmd.WaitDelay = outputTimeout
 	wait, err := startChild(cmd)
 	if err == nil {
 		err = wait()
@@ -92,8 +94,11 @@ func Start(c Config) (*Process, error) {
 		return nil, i18n.Errorf("creating the log of %s: %w", c.Name, err)
 	}
 	cmd := exec.Command(c.Argv[0], c.Argv[1:]...)
-	cmd.Env, cmd.Dir = append(os.Environ(), c.Env...), c.Dir
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = log, log, outputTimeout
+	cmd.Env = append(os.Environ(), c.Env...)
+	cmd.Dir = c.Dir
+	cmd.Stdout = log
+	cmd.Stderr = log
+	cmd.WaitDelay = outputTimeout
 	p := &Process{Log: log, name: c.Name, cmd: cmd, started: time.Now(), exited: make(chan struct{})}
 	started := make(chan error)
 	go func() {

@@ -53,7 +53,8 @@ func (i *inspector) Roles(ctx context.Context) (*target.Roles, error) {
 	most, followers := -1, -1
 	for _, r := range group.Replicas {
 		if n := led[nodeName(portOf(r.Address))]; r.InSync && n > most || len(nodes) == 1 {
-			group.Master, most = r.Address, n
+			group.Master = r.Address
+			most = n
 		}
 		if r.InSync {
 			followers++

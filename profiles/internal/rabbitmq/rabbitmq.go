@@ -66,9 +66,11 @@ func (a *adapter) Promise(map[string]string) target.Promise {
 	switch {
 	case queueType == "classic":
 	case a.Spec.Kind == target.External:
-		p.Level, p.Note = "", i18n.Sprintf("a majority of a queue's replicas has each message, but their number is not known")
+		p.Level = ""
+		p.Note = i18n.Sprintf("a majority of a queue's replicas has each message, but their number is not known")
 	case len(a.Spec.Nodes) > 1 && queueType == "quorum":
-		p.Level, p.Note = target.Replicated, i18n.Sprintf("a majority of the replicas has also synced each message to disk")
+		p.Level = target.Replicated
+		p.Note = i18n.Sprintf("a majority of the replicas has also synced each message to disk")
 	case len(a.Spec.Nodes) > 1:
 		p.Level = target.Replicated
 	case queueType == "quorum":
@@ -124,7 +126,9 @@ func (a *adapter) StartOrder() [][]int {
 func nodeName(port int) string { return fmt.Sprintf("rabbit_%d@localhost", port+distributionOffset) }
 
 func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
-	self, settings, plugins := all[node], a.Spec.BrokerSettings(node, a.Options.Overrides), "[]."
+	self := all[node]
+	settings := a.Spec.BrokerSettings(node, a.Options.Overrides)
+	plugins := "[]."
 	if a.Spec.Client[queueTypeKey] == "stream" { // for rewinds by time
 		settings["message_interceptors.incoming.set_header_timestamp.overwrite"] = "true"
 	}

@@ -77,7 +77,8 @@ func TestMasterLeadsTheLoad(t *testing.T) {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(queues) }))
 		defer server.Close()
 		port := portOf(server.Listener.Addr().String()) - managementOffset
-		nodes, names = append(nodes, target.Node{Address: target.Placement{Port: port}.Address(), PID: 1}), append(names, nodeName(port))
+		nodes = append(nodes, target.Node{Address: target.Placement{Port: port}.Address(), PID: 1})
+		names = append(names, nodeName(port))
 	}
 	queues = []queue{{"orders", "quorum", names[0]}, {"probe", "quorum", names[0]}, {"shop@orders", "quorum", names[1]}}
 	inspector := New(&target.Spec{}, target.Options{}).Inspector(target.Endpoints{Nodes: func() []target.Node { return nodes }})

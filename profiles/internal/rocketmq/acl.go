@@ -81,7 +81,8 @@ func (a *adapter) accounts(settings map[string]string) []byte {
 }
 
 func (a *adapter) CheckUser() error {
-	user, generated := a.spec.Access, a.anyBroker("aclEnable") && a.spec.ACL == ""
+	user := a.spec.Access
+	generated := a.anyBroker("aclEnable") && a.spec.ACL == ""
 	switch {
 	case a.anyBroker("aclEnable") && slices.ContainsFunc(a.spec.Nodes, func(n target.NodeSpec) bool { return n.IsProxy() }):
 		return i18n.Errorf("rmqbench does not start proxies with aclEnable: use authenticationEnabled, or a profile without a proxy")

@@ -17,7 +17,8 @@ import (
 // userSettings returns the settings that the user has given a node. Those of the node override those
 // of the profile, and Options.Overrides override both, except that a slave stays a slave.
 func (a *adapter) userSettings(node int) map[string]string {
-	n, all := &a.spec.Nodes[node], map[string]string{}
+	n := &a.spec.Nodes[node]
+	all := map[string]string{}
 	if n.Role == target.RoleBroker {
 		all = a.spec.BrokerSettings(node, a.opt.Overrides)
 	} else {
@@ -32,7 +33,8 @@ func (a *adapter) userSettings(node int) map[string]string {
 // config returns all settings in the configuration file of a node. They confine it to the loopback
 // interface and its own directory.
 func (a *adapter) config(node int, all []target.Placement) map[string]string {
-	conf, at := a.userSettings(node), all[node]
+	conf := a.userSettings(node)
+	at := all[node]
 	conf["bindAddress"] = target.Loopback
 	switch a.spec.Nodes[node].Role {
 	case target.RoleNameServer:
@@ -45,9 +47,11 @@ func (a *adapter) config(node int, all []target.Placement) map[string]string {
 		conf["controllerStorePath"] = filepath.Join(at.Dir, "controller")
 		conf["configStorePath"] = filepath.Join(at.Dir, "controller.properties")
 	case target.RoleBroker:
-		conf["listenPort"], conf["haListenPort"] = strconv.Itoa(at.Port), strconv.Itoa(at.Port+1)
+		conf["listenPort"] = strconv.Itoa(at.Port)
+		conf["haListenPort"] = strconv.Itoa(at.Port + 1)
 		conf["namesrvAddr"] = a.addresses(target.RoleNameServer, all)
-		conf["brokerIP1"], conf["brokerIP2"] = target.Loopback, target.Loopback
+		conf["brokerIP1"] = target.Loopback
+		conf["brokerIP2"] = target.Loopback
 		conf["storePathRootDir"] = filepath.Join(at.Dir, "store")
 		conf["brokerName"], conf["brokerId"] = a.spec.Nodes[node].Group(), cmp.Or(conf["brokerId"], "0")
 		if a.spec.Controllers() > 0 {
@@ -76,7 +80,8 @@ func (a *adapter) addNodeCredentials(conf map[string]string, node int) {
 	for _, broker := range a.spec.WithRole(target.RoleBroker) {
 		settings := a.userSettings(broker)
 		addSuperUser(settings, a.spec.Access)
-		credentials, allow = cmp.Or(credentials, settings[credentialsKey]), cmp.Or(allow, settings[allowKey])
+		credentials = cmp.Or(credentials, settings[credentialsKey])
+		allow = cmp.Or(allow, settings[allowKey])
 		if a.spec.KindOf(&a.spec.Nodes[broker]) == target.Java {
 			allow = "true"
 		}

@@ -9,18 +9,23 @@ import (
 )
 
 func (a *adapter) Tune(level target.Durability) (target.Tuning, error) {
-	broker, replicated := map[string]string{"flushDiskType": "ASYNC_FLUSH"}, level == target.Replicated
+	broker := map[string]string{"flushDiskType": "ASYNC_FLUSH"}
+	replicated := level == target.Replicated
 	if level == target.Fsync {
 		broker["flushDiskType"] = "SYNC_FLUSH"
 	}
 	switch {
 	case slices.ContainsFunc(a.spec.Nodes, func(n target.NodeSpec) bool { return a.spec.UsesDLedger(&n) }): // always a majority
 	case a.spec.Controllers() > 0 && replicated:
-		broker["allAckInSyncStateSet"], broker["inSyncReplicas"], broker["minInSyncReplicas"] = "true", "2", "2"
+		broker["allAckInSyncStateSet"] = "true"
+		broker["inSyncReplicas"] = "2"
+		broker["minInSyncReplicas"] = "2"
 	case a.spec.Controllers() > 0:
-		broker["allAckInSyncStateSet"], broker["inSyncReplicas"] = "false", "1"
+		broker["allAckInSyncStateSet"] = "false"
+		broker["inSyncReplicas"] = "1"
 	case replicated:
-		broker["brokerRole"], broker["inSyncReplicas"] = "SYNC_MASTER", "2"
+		broker["brokerRole"] = "SYNC_MASTER"
+		broker["inSyncReplicas"] = "2"
 	default:
 		broker["brokerRole"] = "ASYNC_MASTER"
 	}
@@ -48,7 +53,8 @@ func (a *adapter) Promise(broker map[string]string) target.Promise {
 		n, err := strconv.Atoi(broker[key])
 		return err == nil && n < 2
 	} // 4.x has neither key
-	controlled, canShrink := isTrue(broker, "enableControllerMode"), false
+	controlled := isTrue(broker, "enableControllerMode")
+	canShrink := false
 	switch {
 	case a.spec.Kind != target.External && len(a.replicasOf(a.spec.WithRole(target.RoleBroker)[0])) == 1:
 	case isTrue(broker, "enableDLegerCommitLog"):

@@ -129,7 +129,8 @@ func (v *inspector) fetchElection(ctx context.Context, leader string, g *target.
 	if err != nil {
 		return i18n.Errorf("querying controller %s for the master of %s: %w", leader, g.Name, err)
 	}
-	g.Master, g.Epoch = master.MasterAddress, int(master.MasterEpoch)
+	g.Master = master.MasterAddress
+	g.Epoch = int(master.MasterEpoch)
 	for i, r := range g.Replicas {
 		if r.Address == g.Master { // its ID is 0 in routes, but not among the controllers
 			r.ID = master.MasterBrokerID
@@ -223,7 +224,9 @@ func countFunc(all []target.Replica, f func(target.Replica) bool) int {
 }
 
 func (v *inspector) pendingInGroup(ctx context.Context, g target.Group, started []target.Node) i18n.Message {
-	registered, inSync, hasMaster := map[string]bool{}, 0, false
+	registered := map[string]bool{}
+	inSync := 0
+	hasMaster := false
 	for _, r := range g.Replicas {
 		registered[r.Address] = true
 		hasMaster = hasMaster || r.ID == 0 && r.Address == g.Master

@@ -109,9 +109,11 @@ func (l *launcher) PortOffsets(node int) []int {
 }
 
 func (l *launcher) FixedPort(node int) (int, error) {
-	key, settings := "listenPort", l.userSettings(node)
+	key := "listenPort"
+	settings := l.userSettings(node)
 	if l.spec.Nodes[node].Role == target.RoleProxy {
-		key, settings = "remotingListenPort", l.userProxySettings(node)
+		key = "remotingListenPort"
+		settings = l.userProxySettings(node)
 	}
 	text, given := settings[key]
 	if !given {
@@ -128,7 +130,8 @@ func (l *launcher) FixedPort(node int) (int, error) {
 // replicas, and proxies. A node that starts before those it registers with may stay unknown for 30 s.
 // All members of a DLedger group start with the masters, because only a majority of them elects one.
 func (l *launcher) StartOrder() [][]int {
-	nodes, brokers := l.spec.Nodes, l.spec.WithRole(target.RoleBroker)
+	nodes := l.spec.Nodes
+	brokers := l.spec.WithRole(target.RoleBroker)
 	first := map[string]int{}
 	for _, i := range brokers {
 		if k, seen := first[nodes[i].Group()]; !seen || isSlave(nodes[k].Settings) && !isSlave(nodes[i].Settings) {
@@ -144,7 +147,9 @@ func (l *launcher) StartOrder() [][]int {
 }
 
 func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
-	n, at, settings := &l.spec.Nodes[node], all[node], l.config(node, all)
+	n := &l.spec.Nodes[node]
+	at := all[node]
+	settings := l.config(node, all)
 	var launch target.Launch
 	if l.spec.KindOf(n) == target.Java {
 		launch = l.javaLaunch(n, at.Dir)
@@ -161,7 +166,8 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 	if accounts := l.accounts(settings); accounts != nil && n.Role == target.RoleBroker {
 		launch.Files[filepath.Join(at.Dir, aclFile)] = accounts
 		if l.spec.KindOf(n) == target.Java { // it reads the accounts below the variable, and all else below the setting
-			launch.Env, settings["rocketmqHome"] = []string{"ROCKETMQ_HOME=" + at.Dir}, l.java.Home
+			launch.Env = []string{"ROCKETMQ_HOME=" + at.Dir}
+			settings["rocketmqHome"] = l.java.Home
 		}
 	}
 	if n.Role == target.RoleBroker {
@@ -171,7 +177,9 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 			launch.CommitLog = "store/dledger-*/data"
 		}
 	}
-	launch.Settings, launch.Files[at.ConfigFile], launch.ReadyLine = settings, formatProperties(settings), readyLine
+	launch.Settings = settings
+	launch.Files[at.ConfigFile] = formatProperties(settings)
+	launch.ReadyLine = readyLine
 	if n.IsProxy() {
 		l.addProxy(&launch, node, all)
 	} else {

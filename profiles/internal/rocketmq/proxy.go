@@ -44,9 +44,12 @@ func (a *adapter) proxyConfig(node int, all []target.Placement) map[string]strin
 	if !n.WithProxy {
 		conf["proxyMode"], broker = "CLUSTER", a.spec.WithRole(target.RoleBroker)[0]
 	}
-	port, ofBroker := all[node].Port+proxyPortOffset(n), a.config(broker, all)
-	conf["remotingListenPort"], conf["grpcServerPort"] = strconv.Itoa(port), strconv.Itoa(port+1)
-	conf["namesrvAddr"], conf["proxyName"] = a.addresses(target.RoleNameServer, all), n.Name
+	port := all[node].Port + proxyPortOffset(n)
+	ofBroker := a.config(broker, all)
+	conf["remotingListenPort"] = strconv.Itoa(port)
+	conf["grpcServerPort"] = strconv.Itoa(port + 1)
+	conf["namesrvAddr"] = a.addresses(target.RoleNameServer, all)
+	conf["proxyName"] = n.Name
 	conf["rocketMQClusterName"] = cmp.Or(ofBroker["brokerClusterName"], "DefaultCluster")
 	conf["localServeAddr"] = target.Loopback
 	if size, set := ofBroker["maxMessageSize"]; set {
@@ -74,17 +77,21 @@ func (a *adapter) proxyConfig(node int, all []target.Placement) map[string]strin
 
 // addProxy completes the launch of a node that is a proxy or has one: the proxy's file, and the arguments of mqproxy.
 func (l *launcher) addProxy(launch *target.Launch, node int, all []target.Placement) {
-	n, at, conf := &l.spec.Nodes[node], all[node], l.proxyConfig(node, all)
+	n := &l.spec.Nodes[node]
+	at := all[node]
+	conf := l.proxyConfig(node, all)
 	file := strings.TrimSuffix(at.ConfigFile, filepath.Ext(at.ConfigFile)) + ".json"
 	launch.Files[file], _ = json.MarshalIndent(conf, "", "  ") // cannot fail
-	launch.Argv, launch.ReadyLine = append(launch.Argv, "-pc", file), proxyReadyLine
+	launch.Argv = append(launch.Argv, "-pc", file)
+	launch.ReadyLine = proxyReadyLine
 	launch.Endpoints = map[target.Protocol]string{
 		target.Remoting: target.Loopback + ":" + conf["remotingListenPort"],
 		target.GRPC:     target.Loopback + ":" + conf["grpcServerPort"],
 	}
 	if !n.WithProxy {
 		delete(launch.Files, at.ConfigFile)
-		launch.Settings, launch.RetryLine = conf, proxyRetryLine
+		launch.Settings = conf
+		launch.RetryLine = proxyRetryLine
 		return
 	}
 	launch.Argv = append(launch.Argv, "-bc", at.ConfigFile)

@@ -85,7 +85,8 @@ func (a *adapter) CheckTopology() (errs []error) {
 	if len(a.spec.ProxySettings) > 0 && !a.spec.UsesProxy() {
 		fail("proxy: no node is a proxy or has one")
 	}
-	nodeWithID, clusters := map[string]string{}, map[string]bool{}
+	nodeWithID := map[string]string{}
+	clusters := map[string]bool{}
 	for _, i := range a.spec.WithRole(target.RoleBroker) {
 		n := &a.spec.Nodes[i]
 		clusters[cmp.Or(a.userSettings(i)["brokerClusterName"], "DefaultCluster")] = true

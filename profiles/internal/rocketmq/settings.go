@@ -98,7 +98,8 @@ func (k *settingsChecker) checkNode(node int, placements []target.Placement) (pr
 
 // checkFile returns the problems of the requested settings, which are part of a node's configuration file.
 func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[string]string) (problems []*target.SettingError) {
-	role, keys := n.Role, k.schema.Keys(n.Role)
+	role := n.Role
+	keys := k.schema.Keys(n.Role)
 	if port, fixed := requested["listenPort"]; fixed && role == target.RoleController {
 		delete(requested, "listenPort") // it becomes part of controllerDLegerPeers
 	} else if fixed {
@@ -116,7 +117,8 @@ func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[stri
 			problem.Reason = i18n.MessageOf(err)
 		} else if !slices.Contains(keys, key) {
 			problem.Reason = i18n.Sprintf("%s has no %s setting %s", k.name, role, key)
-			problem.Unknown, problem.Similar = true, similarKey(key, keys)
+			problem.Unknown = true
+			problem.Similar = similarKey(key, keys)
 		} else if err := cmp.Or(k.schema.CheckValue(role, key, requested[key]), checkRange(key, requested[key])); err != nil {
 			problem.Reason = i18n.Sprintf("%s: %v", key, err)
 		} else {
@@ -204,7 +206,8 @@ func checkRange(key, value string) error {
 // SameValue reports whether a node that reports the value got has the requested one. Nodes print
 // what they have parsed, so that the case of words and the notation of numbers may differ.
 func SameValue(requested, got string) bool {
-	requested, got = strings.TrimSpace(requested), strings.TrimSpace(got)
+	requested = strings.TrimSpace(requested)
+	got = strings.TrimSpace(got)
 	a, errA := strconv.ParseFloat(requested, 64)
 	b, errB := strconv.ParseFloat(got, 64)
 	return strings.EqualFold(requested, got) || errA == nil && errB == nil && a == b

@@ -56,7 +56,8 @@ func (a *adapter) mergeConf(n *target.NodeSpec) ([]properties.Entry, error) {
 		return nil, err
 	}
 	own := n.Settings
-	n.Settings, n.ConfLines = map[string]string{}, map[string]int{}
+	n.Settings = map[string]string{}
+	n.ConfLines = map[string]int{}
 	for _, e := range entries {
 		value := strings.TrimSpace(e.Value)
 		_, ofNode := own[e.Key]
@@ -65,7 +66,8 @@ func (a *adapter) mergeConf(n *target.NodeSpec) ([]properties.Entry, error) {
 		case slices.Contains(managedKeys, e.Key) || locationKey.MatchString(e.Key) && !strings.HasPrefix(e.Key, "tls"):
 			n.Replaced = append(n.Replaced, e.Key)
 		case !ofNode && (!ofBrokers || n.Role != target.RoleBroker || e.Key == "brokerRole" && value == "SLAVE"):
-			n.Settings[e.Key], n.ConfLines[e.Key] = value, e.Line
+			n.Settings[e.Key] = value
+			n.ConfLines[e.Key] = e.Line
 		}
 	}
 	maps.Copy(n.Settings, own)
@@ -80,7 +82,8 @@ func (a *adapter) mergeConf(n *target.NodeSpec) ([]properties.Entry, error) {
 
 // checkPeers returns an error if an entry that rmqbench replaces describes another topology than the profile.
 func (a *adapter) checkPeers(n *target.NodeSpec, e properties.Entry) error {
-	listed, members := len(strings.Split(strings.Trim(e.Value, "; \t"), ";")), a.spec.Groups()[n.Group()]
+	listed := len(strings.Split(strings.Trim(e.Value, "; \t"), ";"))
+	members := a.spec.Groups()[n.Group()]
 	switch {
 	case e.Key == "dLegerPeers" && a.spec.UsesDLedger(n) && n.Entry == "" && listed != members:
 		return i18n.Errorf("dLegerPeers lists %d members, but the profile has %d of %s: name the file of each in a node, "+

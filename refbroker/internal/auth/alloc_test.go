@@ -17,7 +17,8 @@ func TestCheckAllocates(t *testing.T) {
 		{Code: protocol.CodeSendMessageV2, Fields: fields("a", "p", "b", "T"), Body: make([]byte, 1024)},
 		{Code: protocol.CodePullMessage, Fields: fields("consumerGroup", "g", "topic", "T")},
 	} {
-		cmd, failed := signedBy("alice", c), error(nil)
+		cmd := signedBy("alice", c)
+		failed := error(nil)
 		if n := testing.AllocsPerRun(200, func() { failed = g.Check(t.Context(), cmd, here) }); n > 0 || failed != nil {
 			t.Errorf("%s: %v allocations, %v", c.Code.Name(), n, failed)
 		}

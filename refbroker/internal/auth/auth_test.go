@@ -227,7 +227,8 @@ func TestGate(t *testing.T) {
 	}
 	must(t, u.Update(protocol.UserInfo{Username: "off", UserStatus: "DISABLE"}), u.Update(protocol.UserInfo{Username: "root", UserType: "super"}),
 		u.Grant("user:alice", policies("Allow Pub Topic:T", "Deny Pub Topic:D", "Allow Sub Group:g", "Allow All Topic:rmq_sys*")))
-	proven, asked := Settings{Authentication: true, AuthenticationWhitelist: "26, 105"}, Settings{Authorization: true, AuthorizationWhitelist: "10"}
+	proven := Settings{Authentication: true, AuthenticationWhitelist: "26, 105"}
+	asked := Settings{Authorization: true, AuthorizationWhitelist: "10"}
 	both := Settings{Authentication: true, Authorization: true}
 	send := func(topic string) protocol.Command {
 		return protocol.Command{Code: protocol.CodeSendMessageV2, Version: protocol.Version, Fields: fields("b", topic)}
@@ -434,7 +435,8 @@ func TestSettings(t *testing.T) {
 // TestCreateInitial makes the users of the settings and of ACL 1.0, once.
 func TestCreateInitial(t *testing.T) {
 	t.Parallel()
-	u, home := openUsers(t), t.TempDir()
+	u := openUsers(t)
+	home := t.TempDir()
 	must(t, os.MkdirAll(filepath.Join(home, "conf", "acl"), 0o755), os.WriteFile(filepath.Join(home, "conf", "plain_acl.yml"), []byte(`
 globalWhiteRemoteAddresses: [10.0.0.1]
 accounts:

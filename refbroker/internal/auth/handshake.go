@@ -94,7 +94,8 @@ func (g *NodeGate) Connect(conn net.Conn, stream Stream) error {
 	if string(magic) != challengeMagic {
 		return ErrUnauthenticated
 	}
-	theirs, ours := make([]byte, nonceSize), newNonce()
+	theirs := make([]byte, nonceSize)
+	ours := newNonce()
 	if _, err := io.ReadFull(conn, theirs); err != nil {
 		return err
 	}
@@ -129,7 +130,8 @@ func (g *NodeGate) Accept(conn net.Conn, stream Stream) (head []byte, err error)
 	if err != nil {
 		return nil, err
 	}
-	theirs, proof := in[:nonceSize], in[nonceSize:]
+	theirs := in[:nonceSize]
+	proof := in[nonceSize:]
 	if !hmac.Equal(proof, g.proof(stream, "caller", ours, theirs)) {
 		defer conn.Write(make([]byte, sha256.Size)) //nolint:errcheck // it only explains the rejection
 		return nil, g.logRejection(remote.Addr(), ErrWrongCredentials)
@@ -150,7 +152,8 @@ func (g *NodeGate) addPending(conn net.Conn, host netip.Addr) (remove func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.pending) >= maxPending {
-		counts, most := map[netip.Addr]int{}, 0
+		counts := map[netip.Addr]int{}
+		most := 0
 		for _, p := range g.pending {
 			counts[p.host]++
 			most = max(most, counts[p.host])

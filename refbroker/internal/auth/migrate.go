@@ -97,7 +97,8 @@ func (u *Users) migrateFile(path string) error {
 
 // policies returns the rights of the account in the form of ACL 2.0.
 func (a *v1Account) policies() []protocol.PolicyInfo {
-	own, others := protocol.PolicyInfo{PolicyType: policyCustom}, protocol.PolicyInfo{PolicyType: policyDefault}
+	own := protocol.PolicyInfo{PolicyType: policyCustom}
+	others := protocol.PolicyInfo{PolicyType: policyDefault}
 	for _, of := range []struct {
 		kind  string
 		perms []string

@@ -87,7 +87,8 @@ func (c *scriptedConn) Close() error {
 // shakeHands returns the errors of the caller and of the listener, and what each of them has sent.
 func shakeHands(caller, listener *NodeGate, dialed, accepted Stream) (errs [2]error, sent [2][]byte) {
 	a, b := net.Pipe()
-	ends, done := [2]*recordingConn{{Conn: a}, {Conn: b}}, make(chan error)
+	ends := [2]*recordingConn{{Conn: a}, {Conn: b}}
+	done := make(chan error)
 	go func() { done <- caller.Connect(ends[0], dialed) }()
 	_, errs[1] = listener.Accept(ends[1], accepted)
 	errs[0] = <-done
@@ -96,7 +97,9 @@ func shakeHands(caller, listener *NodeGate, dialed, accepted Stream) (errs [2]er
 
 func TestHandshake(t *testing.T) {
 	t.Parallel()
-	strict, lenient, other := nodeGate(t, "secret", false, io.Discard), nodeGate(t, "secret", true, io.Discard), nodeGate(t, "other", true, io.Discard)
+	strict := nodeGate(t, "secret", false, io.Discard)
+	lenient := nodeGate(t, "secret", true, io.Discard)
+	other := nodeGate(t, "other", true, io.Discard)
 	for name, tt := range map[string]struct {
 		caller, listener *NodeGate
 		dialed, accepted Stream
@@ -141,7 +144,8 @@ func FuzzHandshake(f *testing.F) {
 // A host that opens connections without end loses its own oldest ones, and not that of another host.
 func TestPendingConnections(t *testing.T) {
 	t.Parallel()
-	g, slave := nodeGate(t, "secret", false, io.Discard), &scriptedConn{}
+	g := nodeGate(t, "secret", false, io.Discard)
+	slave := &scriptedConn{}
 	g.addPending(slave, here)
 	flood := make([]scriptedConn, maxPending+10)
 	for i := range flood {

@@ -94,7 +94,8 @@ func parseResource(text string) (r rule, ok bool) {
 	case name == "*":
 		r.pattern = anyName
 	case more && strings.HasSuffix(name, "*"):
-		r.pattern, r.name = prefixed, begin
+		r.pattern = prefixed
+		r.name = begin
 	default:
 		r.name = name
 	}

@@ -330,7 +330,8 @@ func entryOf(p *protocol.PolicyInfo, resource string) int {
 
 // normalizeEntry returns e, from which r was parsed, in Java's spelling.
 func (r *rule) normalizeEntry(e protocol.PolicyEntryInfo) protocol.PolicyEntryInfo {
-	e.Resource, e.Decision = r.resource(), allow
+	e.Resource = r.resource()
+	e.Decision = allow
 	if r.deny {
 		e.Decision = deny
 	}

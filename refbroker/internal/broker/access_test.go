@@ -20,7 +20,8 @@ import (
 
 // withACL enables authentication and authorization, with the superuser root.
 func withACL(c *Config) {
-	c.Access.Authentication, c.Access.Authorization = true, true
+	c.Access.Authentication = true
+	c.Access.Authorization = true
 	c.Access.InitUser = `{"username":"root","password":"root-secret"}`
 	c.Access.InnerClient = `{"accessKey":"node","secretKey":"node-secret"}`
 }
@@ -39,7 +40,8 @@ func (p *peer) as(name string) *peer {
 func TestAccess(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, withACL)
-	root, alice := p.as("root"), p.as("alice")
+	root := p.as("root")
+	alice := p.as("alice")
 	refused := func(p *peer, code protocol.ResponseCode, want string) {
 		t.Helper()
 		got := p.TrySend(brokertest.SendHeader("T", 0, ""), "m")
@@ -57,7 +59,8 @@ func TestAccess(t *testing.T) {
 		{Resource: "Group:g", Actions: []string{"Sub"}, Decision: "Allow"},
 	}}}}
 	root.MustCall(protocol.CodeAuthCreateACL, fields("subject", "User:alice"), list)
-	own, others := alice.Send("T", 0, "m", ""), root.Send("Other", 0, "m", "")
+	own := alice.Send("T", 0, "m", "")
+	others := root.Send("Other", 0, "m", "")
 	rollBack := func(topic string) protocol.Fields {
 		h := root.sendHalf(topic, "half")
 		return endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagRollback, false)
@@ -183,7 +186,8 @@ func TestAccessOfNodes(t *testing.T) {
 func TestQueryWithHashCollision(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, withACL)
-	root, alice := p.as("root"), p.as("alice")
+	root := p.as("root")
+	alice := p.as("alice")
 	root.MustCall(protocol.CodeAuthCreateUser, fields("username", "alice"), &protocol.UserInfo{Password: "alice-secret"})
 	root.MustCall(protocol.CodeAuthCreateACL, fields("subject", "User:alice"), &protocol.ACLInfo{Policies: []protocol.PolicyInfo{{
 		Entries: []protocol.PolicyEntryInfo{{Resource: "Topic:Aa", Actions: []string{"Sub"}, Decision: "Allow"}},

@@ -17,7 +17,9 @@ func TestNameServersLoseMaster(t *testing.T) {
 	t.Parallel()
 	names := brokertest.StartNameServer(t)
 	acting := func(c *Config) {
-		c.EnableSlaveActingMaster, c.SyncBrokerMemberGroupPeriod, c.SlaveSyncInterval = true, 20, 20
+		c.EnableSlaveActingMaster = true
+		c.SyncBrokerMemberGroupPeriod = 20
+		c.SlaveSyncInterval = 20
 	}
 	master := startPeer(t, brokertest.WithNameServer(names, acting))
 	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
@@ -49,8 +51,11 @@ func TestNameServersLoseMaster(t *testing.T) {
 // withFastActingMaster makes a slave act as master soon after its master has died.
 func withFastActingMaster(c *Config) {
 	brokertest.WithFastRevive(c)
-	c.EnableSlaveActingMaster, c.SlaveReadEnable = true, true
-	c.SyncBrokerMemberGroupPeriod, c.SlaveSyncInterval, c.BrokerHeartbeatInterval = 50, 20, 50
+	c.EnableSlaveActingMaster = true
+	c.SlaveReadEnable = true
+	c.SyncBrokerMemberGroupPeriod = 50
+	c.SlaveSyncInterval = 20
+	c.BrokerHeartbeatInterval = 50
 }
 
 // TestPopActingMaster pops from a slave that acts as master. The broker of another name in the same
@@ -143,7 +148,8 @@ func TestPopActingMasterOfOtherTopics(t *testing.T) {
 // to store an acknowledgement. The client still gets a response.
 func TestAckDuringPromotion(t *testing.T) {
 	t.Parallel()
-	asked, response := make(chan struct{}, 10), make(chan struct{})
+	asked := make(chan struct{}, 10)
+	response := make(chan struct{})
 	names := remoting.NewServer(remoting.ServerOptions{})
 	names.Handle(protocol.CodeGetRouteInfoByTopic, func(r *remoting.Request) {
 		asked <- struct{}{}
@@ -162,7 +168,9 @@ func TestAckDuringPromotion(t *testing.T) {
 	p.close()
 
 	brokertest.AsSlave(&cfg)
-	cfg.NamesrvAddr, cfg.EnableSlaveActingMaster, cfg.EnableRemoteEscape = at.String(), true, true
+	cfg.NamesrvAddr = at.String()
+	cfg.EnableSlaveActingMaster = true
+	cfg.EnableRemoteEscape = true
 	p = startWith(t, cfg)
 	p.b.role.SetMemberGroup(1, 1)
 	acked := make(chan error, 1)

@@ -387,7 +387,8 @@ func TestGroupNames(t *testing.T) {
 func TestGroupAttributes(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	plain, odd := protocol.NewSubscriptionGroupConfig("plain"), protocol.NewSubscriptionGroupConfig("odd")
+	plain := protocol.NewSubscriptionGroupConfig("plain")
+	odd := protocol.NewSubscriptionGroupConfig("odd")
 	odd.Attributes["+a"] = "b"
 	list := protocol.SubscriptionGroupList{GroupConfigList: []protocol.SubscriptionGroupConfig{plain, odd}}
 	for code, body := range map[protocol.RequestCode]any{

@@ -124,7 +124,9 @@ func BenchmarkPull(b *testing.B) {
 // operation is one message. Most of the memory is the client's.
 func BenchmarkPop(b *testing.B) {
 	cfg := brokertest.Config(storetest.TempDir(b))
-	cfg.MappedFileSizeCommitLog, cfg.MappedFileSizeConsumeQueue, cfg.BrokerFastFailureEnable = 1<<30, 6_000_000, false
+	cfg.MappedFileSizeCommitLog = 1 << 30
+	cfg.MappedFileSizeConsumeQueue = 6_000_000
+	cfg.BrokerFastFailureEnable = false
 	br, err := New(cfg, slog.New(slog.NewTextHandler(io.Discard, nil)))
 	if err != nil {
 		b.Fatal(err)

@@ -145,11 +145,13 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 		transport: transport, roleWait: startupTimeout, topologyWait: 500 * time.Millisecond,
 		orphaned: make(chan struct{}, 1), ready: make(chan struct{}), stop: make(chan struct{}),
 	}
-	b.cfg.Check, b.cfg.Dynamic = config.UpdateCheck(b.cfg.Get), config.DynamicKeys
+	b.cfg.Check = config.UpdateCheck(b.cfg.Get)
+	b.cfg.Dynamic = config.DynamicKeys
 	if b.tables, err = meta.New(b.fs, b.cfg.Get, log, func(names ...string) { b.registrar.RegisterTopics(names...) }); err != nil {
 		return nil, err
 	}
-	b.stats, b.role = stats.New(b.tables.Topics.IsSystem), role.New(b.cfg)
+	b.stats = stats.New(b.tables.Topics.IsSystem)
+	b.role = role.New(b.cfg)
 	if cfg.Metrics.Enabled() {
 		b.metrics = stats.NewMetrics(b.tables.Topics.IsSystem)
 	}

@@ -61,7 +61,8 @@ func (p *peer) consumers(group string) []string {
 func TestMembership(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	a, b := p.member(), p.member()
+	a := p.member()
+	b := p.member()
 	sub := func(topics ...string) (all []protocol.SubscriptionData) {
 		for _, topic := range topics {
 			all = append(all, protocol.SubscriptionData{Topic: topic, SubString: "*", SubVersion: 1})
@@ -106,7 +107,8 @@ func TestMembership(t *testing.T) {
 func TestNotificationsAreCoalesced(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.RealTimeNotifyChange = false })
-	a, b := p.member(), p.member()
+	a := p.member()
+	b := p.member()
 	p.heartbeat(a.c, "a", "g", "CLUSTERING")
 	p.heartbeat(b.c, "b", "g", "CLUSTERING")
 	p.b.clients.FlushNotifications()
@@ -121,7 +123,8 @@ func TestNotificationsAreCoalesced(t *testing.T) {
 func TestBroadcastIsNotNotified(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	a, b := p.member(), p.member()
+	a := p.member()
+	b := p.member()
 	p.heartbeat(a.c, "a", "bc", clients.ModelBroadcasting)
 	p.heartbeat(b.c, "b", "bc", clients.ModelBroadcasting)
 	p.heartbeat(a.c, "a", "g", "CLUSTERING")
@@ -177,7 +180,8 @@ func TestSilentConsumerExpires(t *testing.T) {
 	p := startPeer(t)
 	a := p.member()
 	p.heartbeat(a.c, "a", "ended", "CLUSTERING")
-	conn, between := p.b.clients.Registry.Consumers("ended")[0].Conn, time.Now()
+	conn := p.b.clients.Registry.Consumers("ended")[0].Conn
+	between := time.Now()
 	p.heartbeat(a.c, "a", "g", "CLUSTERING")
 	p.b.clients.Registry.Expire(between)
 	if ended, left := p.consumers("ended"), p.consumers("g"); len(ended) != 0 || len(left) != 1 || conn.Closed() {
@@ -251,7 +255,10 @@ func TestLockRequests(t *testing.T) {
 func TestStrictLocks(t *testing.T) {
 	t.Parallel()
 	names := brokertest.StartNameServer(t)
-	strict := func(c *Config) { c.LockInStrictMode, c.TotalReplicas = true, 2 }
+	strict := func(c *Config) {
+		c.LockInStrictMode = true
+		c.TotalReplicas = 2
+	}
 	master := startPeer(t, brokertest.WithNameServer(names, strict))
 	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
@@ -282,7 +289,8 @@ func TestQueryAssignment(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
-	a, b := p.member(), p.member()
+	a := p.member()
+	b := p.member()
 	askFor := func(topic, client, model string) string {
 		resp := p.MustCall(protocol.CodeQueryAssignment, nil, &protocol.QueryAssignmentBody{
 			Topic: topic, ConsumerGroup: "g", ClientID: client, StrategyName: "AVG", MessageModel: model,
@@ -345,7 +353,8 @@ func TestCPPClientHeartbeat(t *testing.T) {
 func TestFiltersOfClients(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	a, b := p.member(), p.member()
+	a := p.member()
+	b := p.member()
 	for _, model := range []string{"CLUSTERING", clients.ModelBroadcasting} {
 		p.heartbeat(a.c, "a", model, model, sqlSub("T", "a > 1", 5))
 		p.heartbeat(b.c, "b", model, model, sqlSub("T", "a > 1", 5))

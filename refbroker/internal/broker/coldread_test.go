@@ -17,7 +17,9 @@ import (
 func TestColdReads(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, withSQL, func(c *Config) {
-		c.ColdDataFlowControlEnable, c.AccessMessageInMemoryHotRatio, c.CgColdReadThreshold = true, 0, 0
+		c.ColdDataFlowControlEnable = true
+		c.AccessMessageInMemoryHotRatio = 0
+		c.CgColdReadThreshold = 0
 	})
 	for range 3 {
 		p.Send("T", 0, "m", "")

@@ -13,7 +13,9 @@ import (
 func TestCompactedTopic(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { // files of 19 messages
-		c.CompactionScheduleInternal, c.CompactionMappedFileSize, c.CompactionCqMappedFileSize = 1, 1, 920
+		c.CompactionScheduleInternal = 1
+		c.CompactionMappedFileSize = 1
+		c.CompactionCqMappedFileSize = 920
 		c.FlushCommitLogLeastPages = 0 // few bytes are flushed soon, too
 	})
 	p.MustCall(protocol.CodeUpdateAndCreateTopic, fields("topic", "C", "readQueueNums", "1", "writeQueueNums", "1", "perm", "6",

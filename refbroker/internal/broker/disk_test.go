@@ -33,9 +33,13 @@ func (u *usedFS) Usage(path string) (vfs.Usage, error) {
 func startUsed(t *testing.T) (*peer, *usedFS) {
 	t.Helper()
 	cfg := brokertest.Config(storetest.TempDir(t))
-	cfg.CleanResourceInterval, cfg.FlushIntervalCommitLog = 1, 10
-	cfg.MappedFileSizeCommitLog, cfg.FileReservedTime, cfg.DeleteWhen = 64<<10, 0, ""
-	cfg.DeleteCommitLogFilesInterval, cfg.DeleteConsumeQueueFilesInterval = 0, 0
+	cfg.CleanResourceInterval = 1
+	cfg.FlushIntervalCommitLog = 10
+	cfg.MappedFileSizeCommitLog = 64 << 10
+	cfg.FileReservedTime = 0
+	cfg.DeleteWhen = ""
+	cfg.DeleteCommitLogFilesInterval = 0
+	cfg.DeleteConsumeQueueFilesInterval = 0
 	cfg.MaxMessageSize = 16 << 10
 	cfg.MessageIndexEnable = false
 	b, err := New(cfg, brokertest.Log(t))
@@ -44,7 +48,8 @@ func startUsed(t *testing.T) (*peer, *usedFS) {
 	}
 	fsys := &usedFS{FS: vfs.OS}
 	fsys.used.Store(500)
-	b.fs, b.cleanAfter = fsys, time.Nanosecond
+	b.fs = fsys
+	b.cleanAfter = time.Nanosecond
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +125,8 @@ func TestManualCleanup(t *testing.T) {
 		}
 	}
 	p.Send("Old", 0, "x", "")
-	idle, busy := protocol.TopicGroup{Topic: "Old", Group: "G"}, protocol.TopicGroup{Topic: "T", Group: "G"}
+	idle := protocol.TopicGroup{Topic: "Old", Group: "G"}
+	busy := protocol.TopicGroup{Topic: "T", Group: "G"}
 	p.b.tables.Offsets.Commit(idle, 0, 1)
 	p.b.tables.Offsets.Commit(busy, 0, 7)
 	for range 40 {

@@ -46,7 +46,8 @@ func TestFailover(t *testing.T) {
 		t.Fatal("the first is to lead and the second to follow")
 	}
 	for _, kill := range []bool{true, false, true} {
-		old, next := peers[leader], peers[1-leader]
+		old := peers[leader]
+		next := peers[1-leader]
 		old.awaitInSync(2)
 		for range 10 {
 			old.Send("T", 0, fmt.Sprint("m", sent), "")
@@ -134,7 +135,9 @@ func TestFence(t *testing.T) {
 	t.Parallel()
 	g := brokertest.StartGroup(t)
 	p := startWith(t, g.ReplicaConfig(func(c *Config) {
-		c.ControllerHeartbeatTimeout, c.SlaveTimeout, c.AllAckInSyncStateSet = 60_000, 50, false
+		c.ControllerHeartbeatTimeout = 60_000
+		c.SlaveTimeout = 50
+		c.AllAckInSyncStateSet = false
 	}))
 	eventually(t, "a lease", func() bool { return p.TrySend(brokertest.SendHeader("T", 0, ""), "m0").Status == protocol.RespSuccess })
 	m := p.PullAll("T", 0, 1)[0]
@@ -271,8 +274,11 @@ func TestNewTopicOutlivesItsMaster(t *testing.T) {
 			next := startWith(t, configs[1])
 			old.awaitInSync(2)
 			eventually(t, "the only copy", func() bool { return next.b.tables.Topics.Get("First") != nil })
-			c, m := protocol.NewTopicConfig("New"), &statictopic.Mapping{HostedQueues: map[int32][]statictopic.Part{11: {{QueueID: 11, BrokerName: old.b.Name()}}}}
-			c.ReadQueueNums, c.WriteQueueNums, m.BrokerName = 12, 12, old.b.Name()
+			c := protocol.NewTopicConfig("New")
+			m := &statictopic.Mapping{HostedQueues: map[int32][]statictopic.Part{11: {{QueueID: 11, BrokerName: old.b.Name()}}}}
+			c.ReadQueueNums = 12
+			c.WriteQueueNums = 12
+			m.BrokerName = old.b.Name()
 			if _, err := old.b.tables.Topics.SetMapping(c, m, false); err != nil {
 				t.Fatal(err)
 			}

@@ -88,7 +88,8 @@ func TestJavaFiles(t *testing.T) {
 	for _, whose := range []string{"Java's", "own"} {
 		p := startWith(t, cfg)
 		b := p.b
-		u, g := b.tables.Topics.Get("U"), b.tables.Groups.Get("G")
+		u := b.tables.Topics.Get("U")
+		g := b.tables.Groups.Get("G")
 		mode, _ := b.tables.Modes.Get("T", "G")
 		k := protocol.TopicGroup{Topic: "T", Group: "G"}
 		if u == nil || !u.Order || u.TopicFilterType != protocol.MultiTag || u.Attributes == nil || b.tables.Topics.Get("T").ReadQueueNums != 3 {
@@ -149,8 +150,11 @@ func TestBadConfigFile(t *testing.T) {
 func TestInvalidSettings(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*Config){
-		"brokerRole":            func(c *Config) { c.BrokerRole = "KING" },
-		"brokerId":              func(c *Config) { c.BrokerRole, c.BrokerID = RoleSlave, 0 },
+		"brokerRole": func(c *Config) { c.BrokerRole = "KING" },
+		"brokerId": func(c *Config) {
+			c.BrokerRole = RoleSlave
+			c.BrokerID = 0
+		},
 		"brokerName":            func(c *Config) { c.BrokerName = "a b" },
 		"brokerClusterName":     func(c *Config) { c.BrokerClusterName = "../a" },
 		"listenPort":            func(c *Config) { c.ListenPort = 65535 },
@@ -218,7 +222,8 @@ func TestDamagedFileStopsStart(t *testing.T) {
 // TestOffsetPastTheEnd: after a crash, a group must not skip the messages that take the offsets of lost messages.
 func TestOffsetPastTheEnd(t *testing.T) {
 	t.Parallel()
-	cfg, k := brokertest.Config(storetest.TempDir(t)), protocol.TopicGroup{Topic: "T", Group: "G"}
+	cfg := brokertest.Config(storetest.TempDir(t))
+	k := protocol.TopicGroup{Topic: "T", Group: "G"}
 	p := startWith(t, cfg)
 	p.Send("T", 0, "kept", "")
 	p.b.tables.Offsets.Commit(k, 0, 5)

@@ -20,7 +20,8 @@ import (
 // startHanging starts a broker whose commit log writes block from hold.Store(true) until release is closed.
 func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release chan struct{}) {
 	t.Helper()
-	hold, release = new(atomic.Bool), make(chan struct{})
+	hold = new(atomic.Bool)
+	release = make(chan struct{})
 	b, err := New(cfg, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +44,8 @@ func startHanging(t *testing.T, cfg Config) (p *peer, hold *atomic.Bool, release
 func TestBusyDisk(t *testing.T) {
 	t.Parallel()
 	cfg := brokertest.Config(storetest.TempDir(t))
-	cfg.OSPageCacheBusyTimeOutMills, cfg.BrokerFastFailureEnable = 20, false
+	cfg.OSPageCacheBusyTimeOutMills = 20
+	cfg.BrokerFastFailureEnable = false
 	p, hold, release := startHanging(t, cfg)
 	p.Send("T", 0, "first", "")
 	hold.Store(true)
@@ -88,7 +90,8 @@ func TestBusyDisk(t *testing.T) {
 func TestHangingDiskAndConsumers(t *testing.T) {
 	t.Parallel()
 	cfg := brokertest.Config(storetest.TempDir(t))
-	cfg.OSPageCacheBusyTimeOutMills, cfg.ConsumerManageThreads = 20, 1
+	cfg.OSPageCacheBusyTimeOutMills = 20
+	cfg.ConsumerManageThreads = 1
 	p, hold, release := startHanging(t, cfg)
 	defer close(release)
 	p.Send("T", 0, "m", "")
@@ -127,7 +130,8 @@ func TestFlowControl(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			cfg := brokertest.Config(storetest.TempDir(t))
-			cfg.OSPageCacheBusyTimeOutMills, cfg.BrokerFastFailureEnable = 1, true
+			cfg.OSPageCacheBusyTimeOutMills = 1
+			cfg.BrokerFastFailureEnable = true
 			if tc.change != nil {
 				tc.change(&cfg)
 			}
@@ -167,8 +171,10 @@ func TestTransientStorePoolEmpty(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) {
 		c.MappedFileSizeCommitLog = 64 << 10
-		c.TransientStorePoolEnable, c.TransientStorePoolSize = true, 3
-		c.CommitIntervalCommitLog, c.WakeCommitWhenPutMessage = 3_600_000, false
+		c.TransientStorePoolEnable = true
+		c.TransientStorePoolSize = 3
+		c.CommitIntervalCommitLog = 3_600_000
+		c.WakeCommitWhenPutMessage = false
 	})
 	left := func(want string) {
 		t.Helper()

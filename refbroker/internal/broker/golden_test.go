@@ -29,7 +29,9 @@ const goldenConfigs = "testdata/java-config"
 func goldenConfig(t *testing.T, which string) Config {
 	t.Helper()
 	cfg := brokertest.Config(storetest.TempDir(t))
-	cfg.EnableLmq, cfg.BrokerName, cfg.EnablePropertyFilter = which == "lmq", "broker-a", true
+	cfg.EnableLmq = which == "lmq"
+	cfg.BrokerName = "broker-a"
+	cfg.EnablePropertyFilter = true
 	cfg.FilterDataCleanTimeSpan = 1 << 50 // filters of a day ago are not forgotten
 	p := startWith(t, cfg)
 	for range 3 {
@@ -100,7 +102,8 @@ func TestJavaFilesLoseNothing(t *testing.T) {
 			if strings.HasSuffix(name, ".bak") {
 				continue
 			}
-			before, after := readJSON(t, file), readJSON(t, filepath.Join(cfg.ConfigDir(), name))
+			before := readJSON(t, file)
+			after := readJSON(t, filepath.Join(cfg.ConfigDir(), name))
 			for _, what := range missingPaths(before, after, "$") {
 				t.Errorf("%s/%s lost %s", which, name, what)
 			}

@@ -245,7 +245,10 @@ func TestEveryTableCounts(t *testing.T) {
 // TestWarmUpIsNotRejected: a send that has waited for the file of a new queue does not get SYSTEM_BUSY.
 func TestWarmUpIsNotRejected(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.BrokerFastFailureEnable, c.WaitTimeMillsInSendQueue = true, 3_600_000 })
+	p := startPeer(t, func(c *Config) {
+		c.BrokerFastFailureEnable = true
+		c.WaitTimeMillsInSendQueue = 3_600_000
+	})
 	waiting := &remoting.Request{Conn: &remoting.Conn{}, Arrived: time.Now().Add(-2 * time.Hour)}
 	if p.b.writer.FlowControl(waiting) == "" {
 		t.Error("a send that has waited for something else is accepted")

@@ -20,7 +20,8 @@ func withSmallBudget(c *Config) { c.Memory.MaxRequestMemory = smallBudget }
 // flood sends n copies of a request on a connection of its own. The channel gets the response codes.
 func (p *peer) flood(n int, cmd *protocol.Command) (*remoting.Client, chan protocol.ResponseCode) {
 	p.T.Helper()
-	c, codes := remoting.NewClient(remoting.ClientOptions{DialTimeout: 2 * time.Minute}), make(chan protocol.ResponseCode, n)
+	c := remoting.NewClient(remoting.ClientOptions{DialTimeout: 2 * time.Minute})
+	codes := make(chan protocol.ResponseCode, n)
 	p.T.Cleanup(func() { c.Close() })
 	for range n {
 		err := c.GoTimeout(p.b.Addr(), cmd, 2*time.Minute, func(resp *protocol.Command, err error) {
@@ -48,7 +49,8 @@ func (p *peer) wantReleased() {
 
 func TestHeldPollsAreBoundedAndFreedOnClose(t *testing.T) {
 	t.Parallel()
-	body, pop := make([]byte, 1000), brokertest.PopFields("g", "T", "queueId", "1", "pollTime", "3600000")
+	body := make([]byte, 1000)
+	pop := brokertest.PopFields("g", "T", "queueId", "1", "pollTime", "3600000")
 	for name, cmd := range map[string]*protocol.Command{
 		"pull":         {Code: protocol.CodePullMessage, Header: brokertest.PullHeader("g", "T", 1, 0, time.Hour, "*"), Body: body},
 		"pop":          {Code: protocol.CodePopMessage, Fields: pop, Body: body},

@@ -28,7 +28,10 @@ var additionalMetrics = []string{"rocketmq_storage_damaged_bytes", "rocketmq_sto
 
 func TestMetricsAreNamedAsInJava(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
+	p := startPeer(t, func(c *Config) {
+		c.Metrics.Type = "PROM"
+		c.Metrics.Port = 0
+	})
 	p.heartbeat(p.Conn, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "orders", SubString: "*"})
 	p.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "p", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
 	p.Send("orders", 0, "one", "")
@@ -47,7 +50,11 @@ func TestMetricsAreNamedAsInJava(t *testing.T) {
 
 func TestMetricsCount(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.Metrics.Type, c.Metrics.Port, c.Metrics.Label = "2", 0, "room:b12" })
+	p := startPeer(t, func(c *Config) {
+		c.Metrics.Type = "2"
+		c.Metrics.Port = 0
+		c.Metrics.Label = "room:b12"
+	})
 	p.heartbeat(p.Conn, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "orders", SubString: "*"})
 	for range 5 {
 		p.Send("orders", 0, "body", "")
@@ -109,7 +116,10 @@ func TestMetricsCount(t *testing.T) {
 // topic that it was sent to.
 func TestMetricsOfGroups(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, brokertest.WithFastRevive, withManualRevive, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
+	p := startPeer(t, brokertest.WithFastRevive, withManualRevive, func(c *Config) {
+		c.Metrics.Type = "PROM"
+		c.Metrics.Port = 0
+	})
 	p.Send("T", 0, "one", "")
 	p.Send("T", 0, "two", "")
 	p.heartbeat(p.Conn, "c1", "B", clients.ModelBroadcasting, protocol.SubscriptionData{Topic: "T", SubString: "*"}, protocol.SubscriptionData{Topic: "%RETRY%B", SubString: "*"})
@@ -149,7 +159,10 @@ func TestMetricsOfGroups(t *testing.T) {
 // the broker.
 func TestMetricsOfAnyName(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
+	p := startPeer(t, func(c *Config) {
+		c.Metrics.Type = "PROM"
+		c.Metrics.Port = 0
+	})
 	p.Send("orders", 0, "body", props(protocol.PropRetryTopic, "\xff"))
 	failed := p.PullAll("orders", 0, 1)[0]
 	if resp := p.sendBack(&failed, "G", -1); resp.Status != protocol.RespSuccess {
@@ -195,7 +208,11 @@ func TestLagOfSubscribedTags(t *testing.T) {
 func TestCollectorGetsMetrics(t *testing.T) {
 	t.Parallel()
 	c := exportertest.NewCollector(t)
-	p := startPeer(t, func(cfg *Config) { cfg.Metrics.Type, cfg.Metrics.Target, cfg.Metrics.Interval = "OTLP_GRPC", c.URL, 20 })
+	p := startPeer(t, func(cfg *Config) {
+		cfg.Metrics.Type = "OTLP_GRPC"
+		cfg.Metrics.Target = c.URL
+		cfg.Metrics.Interval = 20
+	})
 	p.Send("orders", 0, "one", "")
 	p.Send("orders", 0, "two", "")
 	got := c.Next()

@@ -96,7 +96,10 @@ func TestPartition(t *testing.T) {
 	g := brokertest.StartGroup(t, func(c *controller.Config) { c.Notify = false }) // notifications would be cut off too
 	between := startRelay(t, g.Controller.Addr().String())
 	quick := func(c *Config) {
-		c.AllAckInSyncStateSet, c.ControllerHeartbeatTimeout, c.BrokerHeartbeatInterval, c.SyncBrokerMetadataPeriod = false, 10_000, 100, 200
+		c.AllAckInSyncStateSet = false
+		c.ControllerHeartbeatTimeout = 10_000
+		c.BrokerHeartbeatInterval = 100
+		c.SyncBrokerMetadataPeriod = 200
 	}
 	old := startWith(t, g.ReplicaConfig(quick, func(c *Config) { c.ControllerAddr = between.addr }))
 	next := startWith(t, g.ReplicaConfig(quick))

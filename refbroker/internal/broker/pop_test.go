@@ -16,7 +16,10 @@ func (p *peer) awaitHeldPops(n int64) {
 }
 
 // withManualRevive configures one revive queue, which only the test processes.
-func withManualRevive(c *Config) { c.ReviveInterval, c.ReviveQueueNum = time.Hour.Milliseconds(), 1 }
+func withManualRevive(c *Config) {
+	c.ReviveInterval = time.Hour.Milliseconds()
+	c.ReviveQueueNum = 1
+}
 
 // reviveUntil runs the reviver until a retry topic has n messages. Messages that were acknowledged before are
 // not among them, however long that took.
@@ -35,7 +38,10 @@ func (p *peer) reviveUntil(topic string, n int64) {
 // the group has used another master meanwhile.
 func TestPopThreshold(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.PopThresholdEnable, c.PopThreshold = true, 1 })
+	p := startPeer(t, func(c *Config) {
+		c.PopThresholdEnable = true
+		c.PopThreshold = 1
+	})
 	p.SendAll("T", "a", "-", "-", "-", "b")
 	held := p.Pop("G", "T", "queueId", "0")
 	p.SendAll("T", "c")

@@ -61,7 +61,8 @@ func TestPullRejections(t *testing.T) {
 	p.b.tables.Groups.SetReadable("joined", "U", false)
 	sub := func(group, topic string, version int64) *protocol.PullMessageRequestHeader {
 		h := brokertest.PullHeader(group, topic, 0, 0, 0, "")
-		h.SysFlag, h.SubVersion = 0, version
+		h.SysFlag = 0
+		h.SubVersion = version
 		return h
 	}
 	sql := brokertest.PullHeader("g", "T", 0, 0, 0, "a > 1")
@@ -256,7 +257,8 @@ func TestResetIsPulledOnce(t *testing.T) {
 		t.Errorf("commit during a reset: %q", commit.Remark)
 	}
 	first := brokertest.PullHeader("g", "T", 0, 3, 0, "*")
-	first.SysFlag, first.CommitOffset = first.SysFlag|protocol.PullCommitOffset, 3
+	first.SysFlag = first.SysFlag | protocol.PullCommitOffset
+	first.CommitOffset = 3
 	if got := p.Pull(first); got.Code != 21 || got.Remark != "OFFSET_RESET" || got.Header.NextBeginOffset != 1 {
 		t.Errorf("first pull: code %d %s, next %d", got.Code, got.Remark, got.Header.NextBeginOffset)
 	}

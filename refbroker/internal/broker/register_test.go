@@ -42,7 +42,8 @@ func (p *peer) route(names *namesrv.NameServer, topic string) (queues []protocol
 // TestRegistration follows topics to two name servers.
 func TestRegistration(t *testing.T) {
 	t.Parallel()
-	one, two := brokertest.StartNameServer(t), brokertest.StartNameServer(t)
+	one := brokertest.StartNameServer(t)
+	two := brokertest.StartNameServer(t)
 	began := time.Now()
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = one.Addr().String() + ";" + two.Addr().String() })
 	knows := func(topic string, limit time.Duration) { // by the time the broker responds, unless its wait has timed out
@@ -118,7 +119,9 @@ func TestLateNameServer(t *testing.T) {
 // TestOtherNameServers changes namesrvAddr while the broker runs.
 func TestOtherNameServers(t *testing.T) {
 	t.Parallel()
-	old, kept, added := brokertest.StartNameServer(t), brokertest.StartNameServer(t), brokertest.StartNameServer(t)
+	old := brokertest.StartNameServer(t)
+	kept := brokertest.StartNameServer(t)
+	added := brokertest.StartNameServer(t)
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = old.Addr().String() + ";" + kept.Addr().String() })
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "namesrvAddr=%s;%s\n", kept.Addr(), added.Addr()))
 	p.Send("T", 0, "m", "")
@@ -131,7 +134,8 @@ func TestOtherNameServers(t *testing.T) {
 // TestNameServersOfAddressServer follows a list of name servers that changes.
 func TestNameServersOfAddressServer(t *testing.T) {
 	t.Parallel()
-	one, two := brokertest.StartNameServer(t), brokertest.StartNameServer(t)
+	one := brokertest.StartNameServer(t)
+	two := brokertest.StartNameServer(t)
 	var list atomic.Value
 	list.Store("")
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -139,7 +143,10 @@ func TestNameServersOfAddressServer(t *testing.T) {
 	}))
 	t.Cleanup(web.Close)
 	p := startPeer(t, func(c *Config) {
-		c.NamesrvAddr, c.ByAddressServer, c.AddressServer, c.LocateInterval = "", true, web.Listener.Addr().String(), 10
+		c.NamesrvAddr = ""
+		c.ByAddressServer = true
+		c.AddressServer = web.Listener.Addr().String()
+		c.LocateInterval = 10
 	})
 	list.Store(one.Addr().String())
 	eventually(t, "registered with the one that is listed", func() bool { return p.route(one, protocol.TopicAutoCreate) != nil })

@@ -29,13 +29,18 @@ const (
 
 // withRepairSettings spreads repairMessages over several log files, and exposes every replica's messages and metrics.
 func withRepairSettings(c *Config) {
-	c.MappedFileSizeCommitLog, c.MaxIndexNum, c.SlaveReadEnable = 64<<10, 4*repairMessages, true
-	c.Metrics.Type, c.Metrics.Port = "PROM", 0
+	c.MappedFileSizeCommitLog = 64 << 10
+	c.MaxIndexNum = 4 * repairMessages
+	c.SlaveReadEnable = true
+	c.Metrics.Type = "PROM"
+	c.Metrics.Port = 0
 }
 
 // withRecommendedSettings applies the three settings of guarantees.md.
 func withRecommendedSettings(c *Config) {
-	c.AllAckInSyncStateSet, c.MinInSyncReplicas, c.FlushDiskType = true, 2, store.SyncFlush
+	c.AllAckInSyncStateSet = true
+	c.MinInSyncReplicas = 2
+	c.FlushDiskType = store.SyncFlush
 }
 
 // startSafeGroup starts three replicas with the recommended settings, of which the first is master. fsys, if not nil, is the
@@ -100,7 +105,8 @@ func (p *peer) wantIntact(want []protocol.Message) {
 	var at int64
 	eventually(p.T, "all messages from "+p.b.Addr(), func() bool {
 		if res := p.Pull(brokertest.PullHeader("reader", "T", 0, at, 0, "*")); len(res.Messages) > 0 {
-			got, at = append(got, res.Messages...), res.Header.NextBeginOffset
+			got = append(got, res.Messages...)
+			at = res.Header.NextBeginOffset
 		}
 		return at > want[len(want)-1].QueueOffset
 	})
@@ -181,12 +187,16 @@ func TestSyncMasterRepairsFromSlave(t *testing.T) {
 				change(&cfg)
 				return cfg
 			}
-			masterCfg := configure(func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 })
+			masterCfg := configure(func(c *Config) {
+				c.BrokerRole = config.RoleSyncMaster
+				c.InSyncReplicas = 2
+			})
 			slaveCfg := configure(func(c *Config) {
 				brokertest.AsSlave(c)
 				c.SlaveSyncInterval = 20
 			})
-			master, slave := startWith(t, masterCfg), startWith(t, slaveCfg)
+			master := startWith(t, masterCfg)
+			slave := startWith(t, slaveCfg)
 			awaitSlave := func() {
 				eventually(t, "the slave follows", func() bool { return master.isMaster() && master.b.ha.Status().InSync == 1 })
 			}
@@ -341,7 +351,8 @@ func TestTwoDamagedMembers(t *testing.T) {
 func TestOffsetsWaitForTheReplicas(t *testing.T) {
 	t.Parallel()
 	o := startSafeGroup(t, nil)
-	b, k := o.peers[0].b, protocol.TopicGroup{Topic: "T", Group: "waiting"}
+	b := o.peers[0].b
+	k := protocol.TopicGroup{Topic: "T", Group: "waiting"}
 	isSaved := func() bool {
 		if err := b.saveOffsets(); err != nil {
 			t.Fatal(err)

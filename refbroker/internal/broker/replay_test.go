@@ -12,7 +12,8 @@ import (
 // capture returns a request of the broker to another node, as an impostor at that address receives it.
 func (p *peer) capture(cmd *protocol.Command) *protocol.Command {
 	p.T.Helper()
-	impostor, got := remoting.NewServer(remoting.ServerOptions{}), make(chan *protocol.Command, 1)
+	impostor := remoting.NewServer(remoting.ServerOptions{})
+	got := make(chan *protocol.Command, 1)
 	defer impostor.Close()
 	impostor.HandleDefault(func(r *remoting.Request) {
 		got <- &protocol.Command{Code: r.Code, Fields: r.Fields, Body: r.Body}
@@ -63,7 +64,8 @@ func TestReplayedNodeRequest(t *testing.T) {
 func TestPasswordsNeedAuthentication(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, withACL, func(c *Config) {
-		c.Access.Authorization, c.Access.AuthenticationWhitelist = false, number(int32(protocol.CodeAuthListUser))+","+number(int32(protocol.CodeAuthCreateUser))
+		c.Access.Authorization = false
+		c.Access.AuthenticationWhitelist = number(int32(protocol.CodeAuthListUser)) + "," + number(int32(protocol.CodeAuthCreateUser))
 	})
 	for _, f := range []protocol.Fields{nil, fields(protocol.FieldAccessKey, "root")} {
 		if got := string(p.MustCall(protocol.CodeAuthListUser, f, nil).Body); strings.Contains(got, "-secret") {

@@ -63,7 +63,8 @@ func (p *peer) reply(v2 bool, h *protocol.SendMessageRequestHeader, body string)
 		Code: protocol.CodeSendReplyMessage, Language: protocol.LanguageGo, Version: protocol.Version, Header: h.V1(), Body: []byte(body),
 	}
 	if v2 {
-		cmd.Code, cmd.Header = protocol.CodeSendReplyMessageV2, h
+		cmd.Code = protocol.CodeSendReplyMessageV2
+		cmd.Header = h
 	}
 	return p.Invoke(cmd)
 }
@@ -79,7 +80,9 @@ func TestReply(t *testing.T) {
 	asks := p.requester("asks", 0, "P")
 	for n, v2 := range []bool{false, true} {
 		h := replyHeader("asks", protocol.PropCorrelationID, "c", protocol.PropMsgRegion, "elsewhere")
-		h.SysFlag, h.Flag, h.ReconsumeTimes = protocol.SysFlagCompressed, 7, 2
+		h.SysFlag = protocol.SysFlagCompressed
+		h.Flag = 7
+		h.ReconsumeTimes = 2
 		resp := p.reply(v2, h, "answer")
 		var out protocol.SendMessageResponseHeader
 		if err := out.Decode(resp.Fields); err != nil || resp.Status != 0 || resp.Remark != "" {

@@ -123,7 +123,9 @@ func TestSendToRetryTopic(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	h := brokertest.SendHeader("%RETRY%g", 0, props("DELAY", "2", "TAGS", "A"))
-	h.ReconsumeTimes, h.MaxReconsumeTimes, h.HasMaxReconsumeTimes = 4, 3, true
+	h.ReconsumeTimes = 4
+	h.MaxReconsumeTimes = 3
+	h.HasMaxReconsumeTimes = true
 	if resp := p.TrySend(h, "often"); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
@@ -280,7 +282,8 @@ func TestSendBackMalformedNumber(t *testing.T) {
 func TestSendBackOfReplacedMessage(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	sent, other := p.Send("T", 0, "m", ""), p.Send("T", 0, "other", "")
+	sent := p.Send("T", 0, "m", "")
+	other := p.Send("T", 0, "other", "")
 	m := p.PullAll("T", 0, 2)[0]
 	for id, want := range map[string]protocol.ResponseCode{
 		sent.MsgID: protocol.RespSuccess, sent.TransactionID: protocol.RespSuccess,

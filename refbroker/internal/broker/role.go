@@ -50,7 +50,8 @@ func (b *Broker) BecomeMaster(epoch int32, before func()) error {
 	if b.isClosing() {
 		return replica.ErrClosing
 	}
-	began, wasMaster := time.Now(), b.role.IsMaster()
+	began := time.Now()
+	wasMaster := b.role.IsMaster()
 	if !wasMaster {
 		b.role.Tenure().End()
 		b.replica.PreparePromotion()
@@ -75,7 +76,8 @@ func (b *Broker) BecomeMaster(epoch int32, before func()) error {
 //
 // If the log cannot have lost anything, a user has set such an offset on purpose, and it stays, as in Java.
 func (b *Broker) clampOffsets() {
-	topics, offsets := b.tables.Topics, b.tables.Offsets
+	topics := b.tables.Topics
+	offsets := b.tables.Offsets
 	revive := protocol.TopicGroup{Topic: topics.ReviveTopic(), Group: pop.ReviveGroup}
 	groups := []protocol.TopicGroup{revive, {Topic: protocol.TopicHalf, Group: txn.SystemGroup}, {Topic: protocol.TopicOpHalf, Group: txn.SystemGroup}}
 	if !b.store.StoppedCleanly() || b.cfg.Get().EnableControllerMode {
@@ -139,7 +141,9 @@ func (b *Broker) BecomeSlave(epoch int32, id int64, master string) error {
 	if b.isClosing() {
 		return replica.ErrClosing
 	}
-	began, wasMaster, old := time.Now(), b.role.IsMaster(), b.role.Tenure()
+	began := time.Now()
+	wasMaster := b.role.IsMaster()
+	old := b.role.Tenure()
 	t := role.NewTenure(false, id)
 	b.role.SetTenure(t) // from here on the broker accepts no messages
 	old.End()

@@ -106,7 +106,8 @@ func TestAutoCreatedTopics(t *testing.T) {
 		{"broker", "broker-t", 99, 1},
 	} {
 		h := brokertest.SendHeader(tc.topic, -1, "")
-		h.DefaultTopic, h.DefaultTopicQueueNums = tc.template, tc.asked
+		h.DefaultTopic = tc.template
+		h.DefaultTopicQueueNums = tc.asked
 		p.TrySend(h, "b")
 		c := p.b.tables.Topics.Get(tc.topic)
 		if c == nil || c.WriteQueueNums != tc.queues || c.ReadQueueNums != tc.queues || c.Perm != 6 {
@@ -133,7 +134,10 @@ func withChecksum(properties, stored string) string {
 // TestStoredProperties checks which of a client's properties reach the log.
 func TestStoredProperties(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.TraceOn, c.RegionID = false, "here" })
+	p := startPeer(t, func(c *Config) {
+		c.TraceOn = false
+		c.RegionID = "here"
+	})
 	for i, tc := range []struct{ name, sent, want string }{
 		{"plain", props("a", "1"), props("a", "1", "MSG_REGION", "here", "TRACE_ON", "false", "CLUSTER", "DefaultCluster", "UNIQ_KEY", "*")},
 		{"no separator at the end", "a\x011", props("a", "1", "MSG_REGION", "here", "TRACE_ON", "false", "CLUSTER", "DefaultCluster", "UNIQ_KEY", "*")},
@@ -347,7 +351,8 @@ func TestInnerBatch(t *testing.T) {
 	var offsets []int64
 	for at := int64(0); at < 9; { // each waits for its message
 		out, m := pull(at)
-		offsets, at = append(offsets, m.QueueOffset), out.NextBeginOffset
+		offsets = append(offsets, m.QueueOffset)
+		at = out.NextBeginOffset
 	}
 	if fmt.Sprint(offsets) != "[0 3 4 5]" {
 		t.Errorf("records at %v", offsets)

@@ -19,7 +19,8 @@ import (
 // newServers creates the two servers. A connection is not read until the broker is ready, so the
 // handlers may be set after the ports have opened.
 func (b *Broker) newServers() {
-	b.server, b.vip = remoting.NewServer(b.transport), remoting.NewServer(b.transport)
+	b.server = remoting.NewServer(b.transport)
+	b.vip = remoting.NewServer(b.transport)
 	for _, s := range []*remoting.Server{b.server, b.vip} {
 		s.OnConnect(func(c *remoting.Conn) {
 			select {

@@ -52,7 +52,11 @@ func TestRejectedSettings(t *testing.T) {
 // Some changes of dynamic settings would have no effect in a broker, because of its other settings.
 func TestUpdatesWithoutEffect(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.AutoCreateTopicEnable, c.TimerWheelEnable, c.AdvertisedPort = false, false, 7 })
+	p := startPeer(t, func(c *Config) {
+		c.AutoCreateTopicEnable = false
+		c.TimerWheelEnable = false
+		c.AdvertisedPort = 7
+	})
 	for setting, remark := range map[string]string{
 		"autoCreateTopicEnable=true": "false at the start", "timerWheelEnable=true": "false at the start", "listenPort=8": "change advertisedPort",
 	} {
@@ -78,9 +82,12 @@ func mustParse(t *testing.T, text string) *conf.Properties {
 func TestJavaSettings(t *testing.T) {
 	t.Parallel()
 	cfg := brokertest.Config(storetest.TempDir(t))
-	cfg.BrokerName, cfg.BrokerClusterName = "mq1.example.com", "all.of.us"
-	cfg.BrokerIP1, cfg.BrokerIP2 = "[fd00::5]", "[fd00::6]"
-	cfg.ServerChannelMaxIdleSeconds, cfg.MaxMessageSize = 0, 20<<20
+	cfg.BrokerName = "mq1.example.com"
+	cfg.BrokerClusterName = "all.of.us"
+	cfg.BrokerIP1 = "[fd00::5]"
+	cfg.BrokerIP2 = "[fd00::6]"
+	cfg.ServerChannelMaxIdleSeconds = 0
+	cfg.MaxMessageSize = 20 << 20
 	var said bytes.Buffer
 	b, err := New(cfg, slog.New(slog.NewTextHandler(&said, nil)))
 	if err != nil {

@@ -27,7 +27,10 @@ import (
 func TestSlave(t *testing.T) {
 	t.Parallel()
 	names := brokertest.StartNameServer(t)
-	master := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
+	master := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		c.BrokerRole = config.RoleSyncMaster
+		c.InSyncReplicas = 2
+	}))
 	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		c.SlaveSyncInterval = 20
@@ -120,7 +123,10 @@ func (p *peer) checkNoOffsetCorrection() {
 func TestSlaveDeletesOrphanQueues(t *testing.T) {
 	t.Parallel()
 	names := brokertest.StartNameServer(t)
-	master := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerRole, c.InSyncReplicas = config.RoleSyncMaster, 2 }))
+	master := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
+		c.BrokerRole = config.RoleSyncMaster
+		c.InSyncReplicas = 2
+	}))
 	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
 		c.SlaveSyncInterval = 20
@@ -146,7 +152,9 @@ func TestMasterWithoutItsStore(t *testing.T) {
 	names := brokertest.StartNameServer(t)
 	cfg := brokertest.Config(storetest.TempDir(t))
 	brokertest.OwnAddress(t)(&cfg)
-	cfg.NamesrvAddr, cfg.BrokerRole, cfg.InSyncReplicas = names.Addr().String(), config.RoleSyncMaster, 2
+	cfg.NamesrvAddr = names.Addr().String()
+	cfg.BrokerRole = config.RoleSyncMaster
+	cfg.InSyncReplicas = 2
 	master := startWith(t, cfg)
 	slave := startPeer(t, brokertest.WithNameServer(names, func(c *Config) {
 		brokertest.AsSlave(c)
@@ -184,7 +192,11 @@ func TestMasterWithoutItsStore(t *testing.T) {
 // TestSyncMasterAlone: a synchronous master without a slave stores a message, and the response says that no slave has it.
 func TestSyncMasterAlone(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = config.RoleSyncMaster, 2, 50 })
+	p := startPeer(t, func(c *Config) {
+		c.BrokerRole = config.RoleSyncMaster
+		c.InSyncReplicas = 2
+		c.SlaveTimeout = 50
+	})
 	if got := p.TrySend(brokertest.SendHeader("T", 0, ""), "alone"); got.Status != protocol.RespFlushSlaveTimeout {
 		t.Errorf("code %d %s, want %d", got.Status, got.Remark, protocol.RespFlushSlaveTimeout)
 	}
@@ -211,7 +223,11 @@ func TestSyncMasterAlone(t *testing.T) {
 func TestLeavingMaster(t *testing.T) {
 	t.Parallel()
 	g := brokertest.StartGroup(t)
-	p := startWith(t, g.ReplicaConfig(func(c *Config) { c.AllAckInSyncStateSet, c.SlaveTimeout, c.RecallMessageEnable = false, 50, true }))
+	p := startWith(t, g.ReplicaConfig(func(c *Config) {
+		c.AllAckInSyncStateSet = false
+		c.SlaveTimeout = 50
+		c.RecallMessageEnable = true
+	}))
 	other := startWith(t, g.ReplicaConfig())
 	p.awaitInSync(2)
 	p.Send("T", 0, "m", "")
@@ -238,8 +254,12 @@ func TestLeavingMaster(t *testing.T) {
 func TestSendBackHoldsNoWorker(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, withFineTimer, func(c *Config) {
-		c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout, c.SendMessageThreads = config.RoleSyncMaster, 2, 600_000, 1
-		c.RecallMessageEnable, c.BrokerFastFailureEnable = true, false
+		c.BrokerRole = config.RoleSyncMaster
+		c.InSyncReplicas = 2
+		c.SlaveTimeout = 600_000
+		c.SendMessageThreads = 1
+		c.RecallMessageEnable = true
+		c.BrokerFastFailureEnable = false
 	})
 	timed := p.Send("T", 0, "timed", props(protocol.PropWait, "false", protocol.PropTimerDelaySec, "1000"))
 	p.Send("T", 0, "m", props(protocol.PropWait, "false"))
@@ -292,7 +312,8 @@ func TestSlaveOfAnotherCluster(t *testing.T) {
 	eventually(t, "the name server knows it", func() bool { return master.b.Known(t.Context()) })
 	cfg := brokertest.Config(storetest.TempDir(t))
 	brokertest.AsSlave(&cfg)
-	cfg.NamesrvAddr, cfg.BrokerClusterName = names.Addr().String(), "another"
+	cfg.NamesrvAddr = names.Addr().String()
+	cfg.BrokerClusterName = "another"
 	foreign, err := New(cfg, brokertest.Log(t))
 	if err != nil {
 		t.Fatal(err)
@@ -354,7 +375,10 @@ func TestLostTopicsAreNotServed(t *testing.T) {
 func TestSetShrinksDuringSend(t *testing.T) {
 	t.Parallel()
 	g := brokertest.StartGroup(t)
-	p := startWith(t, g.ReplicaConfig(func(c *Config) { c.MinInSyncReplicas, c.SlaveTimeout = 2, 500 }))
+	p := startWith(t, g.ReplicaConfig(func(c *Config) {
+		c.MinInSyncReplicas = 2
+		c.SlaveTimeout = 500
+	}))
 	p.Send("T", 0, "creates the topic", props(protocol.PropWait, "false"))
 	set, epoch := p.b.ha.SyncStateSet()
 	p.b.ha.SetSyncStateSet(append(slices.Clone(set), 99), epoch+1)

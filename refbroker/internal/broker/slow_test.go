@@ -31,9 +31,14 @@ func TestActingMaster(t *testing.T) {
 	t.Parallel()
 	names := brokertest.StartNameServer(t)
 	acting := func(c *Config) {
-		c.EnableSlaveActingMaster, c.EnableRemoteEscape = true, true
-		c.SyncBrokerMemberGroupPeriod, c.SlaveSyncInterval, c.BrokerHeartbeatInterval = 50, 20, 50
-		c.TransactionTimeOut, c.TransactionCheckInterval, c.TransactionCheckMax = 100, 100, 10_000
+		c.EnableSlaveActingMaster = true
+		c.EnableRemoteEscape = true
+		c.SyncBrokerMemberGroupPeriod = 50
+		c.SlaveSyncInterval = 20
+		c.BrokerHeartbeatInterval = 50
+		c.TransactionTimeOut = 100
+		c.TransactionCheckInterval = 100
+		c.TransactionCheckMax = 10_000
 		c.MessageDelayLevel, c.TimerFlushIntervalMs = "15s", 20 // the slave must have their offsets before the master dies
 	}
 	other := startPeer(t, brokertest.WithNameServer(names, func(c *Config) { c.BrokerName = "broker-u" }))
@@ -107,8 +112,12 @@ func TestActingMaster(t *testing.T) {
 func TestDelayedMessagesAcrossFailover(t *testing.T) {
 	t.Parallel()
 	g := brokertest.StartGroup(t)
-	soon := func(c *Config) { c.MessageDelayLevel, c.SlaveSyncInterval = "1s 8s", 20 }
-	master, slave := startWith(t, g.ReplicaConfig(soon)), startWith(t, g.ReplicaConfig(soon))
+	soon := func(c *Config) {
+		c.MessageDelayLevel = "1s 8s"
+		c.SlaveSyncInterval = 20
+	}
+	master := startWith(t, g.ReplicaConfig(soon))
+	slave := startWith(t, g.ReplicaConfig(soon))
 	master.awaitInSync(2)
 	send := func(when, level string, after time.Duration) {
 		master.Send("T", 0, "delayed "+when, props("DELAY", level))

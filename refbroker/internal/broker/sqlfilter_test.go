@@ -107,7 +107,8 @@ func TestSQLOff(t *testing.T) {
 // TestCheckClientConfig: clients are told whether their expression is valid.
 func TestCheckClientConfig(t *testing.T) {
 	t.Parallel()
-	on, off := startPeer(t, withSQL), startPeer(t)
+	on := startPeer(t, withSQL)
+	off := startPeer(t)
 	tag := protocol.SubscriptionData{Topic: "T", SubString: "a >", ExpressionType: protocol.ExpressionTag}
 	for _, tc := range []struct {
 		p      *peer
@@ -143,7 +144,10 @@ func TestSQLLongPoll(t *testing.T) {
 	for name, bits := range map[string]bool{"properties": false, "bit maps": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := startPeer(t, withSQL, func(c *Config) { c.EnableCalcFilterBitMap, c.EnableConsumeQueueExt = bits, bits })
+			p := startPeer(t, withSQL, func(c *Config) {
+				c.EnableCalcFilterBitMap = bits
+				c.EnableConsumeQueueExt = bits
+			})
 			p.sendNumbers("T", 1)
 			p.heartbeat(p.Conn, "c", "g", "CLUSTERING", sqlSub("T", "n = 2", 5))
 			response := p.goPull(heartbeatPull("g", "T", 1, 5, time.Minute))
@@ -166,7 +170,10 @@ func TestSQLLongPoll(t *testing.T) {
 // TestBitMapsOfPulls: dispatch computes the groups' filter bits, and pulls use them.
 func TestBitMapsOfPulls(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, withSQL, func(c *Config) { c.EnableCalcFilterBitMap, c.EnableConsumeQueueExt = true, true })
+	p := startPeer(t, withSQL, func(c *Config) {
+		c.EnableCalcFilterBitMap = true
+		c.EnableConsumeQueueExt = true
+	})
 	p.heartbeat(p.Conn, "c", "even", "CLUSTERING", sqlSub("T", "n IN ('0', '2')", 5))
 	p.heartbeat(p.Conn, "c", "odd", "CLUSTERING", sqlSub("T", "n IN ('1', '3')", 5))
 	born := max(p.b.tables.Filters.Get("T", "even").BornTime, p.b.tables.Filters.Get("T", "odd").BornTime)

@@ -38,7 +38,11 @@ func startPair(t *testing.T) (s *pair, a, b *peer) {
 	s = &pair{t: t, names: brokertest.StartNameServer(t), peers: map[string]*peer{}, brokers: statictopic.Brokers{}}
 	for _, name := range []string{"broker-a", "broker-b"} {
 		s.peers[name] = startPeer(t, brokertest.WithNameServer(s.names, func(c *Config) {
-			c.BrokerName, c.PullThreads, c.ConsumerManageThreads, c.AdminThreads = name, 1, 1, 1 // so that one blocked worker blocks the pool
+			// so that one blocked worker blocks the pool
+			c.BrokerName = name
+			c.PullThreads = 1
+			c.ConsumerManageThreads = 1
+			c.AdminThreads = 1
 		}))
 	}
 	p, err := s.brokers.Grow("T", 2, []string{"broker-a"}, time.Now().UnixMilli())

@@ -61,7 +61,8 @@ func TestCheckedTransactionNeedsOnlyPub(t *testing.T) {
 	p := startPeer(t, withACL)
 	alice := p.tenant("alice", "Allow Pub Topic:pay")
 	checks := alice.joinProducers("alice")
-	first, second := alice.sendHalf("pay", "first"), alice.sendHalf("pay", "second")
+	first := alice.sendHalf("pay", "first")
+	second := alice.sendHalf("pay", "second")
 	p.sendCheck(first)
 	topic, _ := (<-checks).Get("topic")
 	if topic != "pay" {
@@ -112,7 +113,8 @@ func (p *peer) byOffset(queueOffset, phys int64) map[protocol.RequestCode]protoc
 func TestForgedRecord(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, withACL)
-	eve, bob := p.tenant("eve", "Allow All Topic:own", "Allow Sub Group:g"), p.tenant("bob", "Allow Pub Topic:pay")
+	eve := p.tenant("eve", "Allow All Topic:own", "Allow Sub Group:g")
+	bob := p.tenant("bob", "Allow Pub Topic:pay")
 	pending := bob.sendHalf("pay", "payment")
 	for name, extra := range map[string]int{"within its carrier": 0, "over later messages": 1000} {
 		for _, topic := range []string{protocol.TopicHalf, "own"} {
@@ -148,7 +150,8 @@ func TestForgedRecord(t *testing.T) {
 func TestRecordOfOtherTenant(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, withACL)
-	eve, root := p.tenant("eve", "Allow All Topic:*", "Deny All Topic:pay", "Allow All Group:*"), p.as("root")
+	eve := p.tenant("eve", "Allow All Topic:*", "Deny All Topic:pay", "Allow All Group:*")
+	root := p.as("root")
 	half := root.sendHalf("pay", "m")
 	for code, f := range p.byOffset(half.QueueOffset, p.physicalOffset(half)) {
 		if got := eve.Call(code, f, nil); got.Status != protocol.RespNoPermission {
@@ -172,7 +175,8 @@ func TestRecordOfOtherTenant(t *testing.T) {
 func TestProducerGroupOfOtherTenant(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, withACL)
-	bob, eve := p.tenant("bob", "Allow Pub Topic:pay"), p.tenant("eve", "Allow Pub Topic:own")
+	bob := p.tenant("bob", "Allow Pub Topic:pay")
+	eve := p.tenant("eve", "Allow Pub Topic:own")
 	own := bob.joinProducers("bob")
 	conn := p.b.clients.Registry.ReplyConn("bob")
 	stolen := eve.joinProducers("bob")

@@ -151,7 +151,8 @@ func TestRecallRejections(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.RecallMessageEnable = true })
 	p.Send("T", 0, "b", "")
-	future, past := strconv.FormatInt(time.Now().UnixMilli()+60_000, 10), "1000"
+	future := strconv.FormatInt(time.Now().UnixMilli()+60_000, 10)
+	past := "1000"
 	handle := func(topic, broker, at string) string {
 		h := protocol.RecallHandle{Topic: topic, BrokerName: broker, Time: at, MessageID: "id"}
 		return h.String()

@@ -124,7 +124,11 @@ func TestEndBeforeReplicas(t *testing.T) {
 // it again.
 func TestEndTwiceAtOnce(t *testing.T) {
 	t.Parallel()
-	p := startPeer(t, func(c *Config) { c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = config.RoleSyncMaster, 2, 1000 })
+	p := startPeer(t, func(c *Config) {
+		c.BrokerRole = config.RoleSyncMaster
+		c.InSyncReplicas = 2
+		c.SlaveTimeout = 1000
+	})
 	h := p.sendHalf("T", "once", protocol.PropWait, "false")
 	first := make(chan protocol.ResponseCode, 1)
 	go func() { first <- p.endTransaction(h, protocol.SysFlagCommit).Status }()
@@ -144,11 +148,16 @@ func TestEndTwiceAtOnce(t *testing.T) {
 func TestCheckDuringCommits(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) {
-		c.BrokerRole, c.InSyncReplicas, c.SlaveTimeout = config.RoleSyncMaster, 2, 600_000
-		c.TransactionTimeOut, c.TransactionCheckInterval, c.EndTransactionThreads = 1, 3_600_000, 1
+		c.BrokerRole = config.RoleSyncMaster
+		c.InSyncReplicas = 2
+		c.SlaveTimeout = 600_000
+		c.TransactionTimeOut = 1
+		c.TransactionCheckInterval = 3_600_000
+		c.EndTransactionThreads = 1
 		c.FlushConsumerOffsetInterval = 3_600_000 // only the check saves how far it got
 	})
-	asks, h := p.sendHalf("T", "waits for an answer", protocol.PropWait, "false"), p.sendHalf("T", "waits", protocol.PropWait, "false")
+	asks := p.sendHalf("T", "waits for an answer", protocol.PropWait, "false")
+	h := p.sendHalf("T", "waits", protocol.PropWait, "false")
 	p.sendHalf("T", "open", protocol.PropWait, "false")
 	commit := func(h protocol.SendMessageResponseHeader) *protocol.Command {
 		return &protocol.Command{Code: protocol.CodeEndTransaction, Fields: endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, false)}
@@ -191,7 +200,8 @@ func TestUndeliverableMessages(t *testing.T) {
 	} {
 		for _, batch := range []bool{false, true} {
 			h := brokertest.SendHeader("T", 0, props(tc.properties...))
-			h.SysFlag, h.Batch = tc.sysFlag, batch
+			h.SysFlag = tc.sysFlag
+			h.Batch = batch
 			resp := p.Call(protocol.CodeSendMessageV2, protocol.HeaderFields(h), protocol.AppendBatchItem(nil, 0, []byte("x"), ""))
 			if resp.Status != protocol.RespMessageIllegal || !batch && !strings.Contains(resp.Remark, tc.remark) {
 				t.Errorf("%+v, batch %t: code %d %s", tc, batch, resp.Status, resp.Remark)
@@ -276,7 +286,8 @@ func (p *peer) producer(decide func(body string) int32) (asked chan string) {
 		}
 		var h protocol.CheckTransactionStateRequestHeader
 		err := h.Decode(r.Fields)
-		offset, phys := h.TranStateTableOffset, h.CommitLogOffset
+		offset := h.TranStateTableOffset
+		phys := h.CommitLogOffset
 		if err != nil || m.Topic != "T" || m.QueueOffset != offset || m.PhysicalOffset != phys {
 			p.T.Errorf("asked with %v about %s, offset %d at %d", r.Fields, m.Topic, m.QueueOffset, m.PhysicalOffset)
 		}
@@ -305,7 +316,9 @@ func (p *peer) producer(decide func(body string) int32) (asked chan string) {
 // withManualChecks disables the periodic transaction check. The test calls checkTransactions instead, so that
 // no response is too late for the next check.
 func withManualChecks(c *Config) {
-	c.TransactionTimeOut, c.TransactionCheckInterval, c.TransactionOpBatchInterval = 1, time.Hour.Milliseconds(), 10
+	c.TransactionTimeOut = 1
+	c.TransactionCheckInterval = time.Hour.Milliseconds()
+	c.TransactionOpBatchInterval = 10
 }
 
 // checkTransactions runs one transaction check.
@@ -459,7 +472,8 @@ func TestImmunity(t *testing.T) {
 func TestTransactionsAfterKill(t *testing.T) {
 	t.Parallel()
 	cfg := brokertest.Config(storetest.TempDir(t))
-	cfg.TransactionOpBatchInterval, cfg.TransactionCheckInterval = 3_600_000, 3_600_000
+	cfg.TransactionOpBatchInterval = 3_600_000
+	cfg.TransactionCheckInterval = 3_600_000
 	p := startWith(t, cfg)
 	if resp := p.endTransaction(p.sendHalf("T", "committed", protocol.PropUniqKey, "twice"), protocol.SysFlagCommit); resp.Status != 0 {
 		t.Fatalf("end: %d %s", resp.Status, resp.Remark)

@@ -348,7 +348,8 @@ func (a *Account) Reserve(n int64, cancel <-chan struct{}) error {
 	if a.TryReserve(n) {
 		return nil
 	}
-	b, w := a.budget, &waiter{account: a, n: n, room: a.roomFor(n), granted: make(chan struct{})}
+	b := a.budget
+	w := &waiter{account: a, n: n, room: a.roomFor(n), granted: make(chan struct{})}
 	b.enqueue(w)
 	select {
 	case <-w.granted:
@@ -418,7 +419,8 @@ func (b *Budget) startStallPeriod() {
 	for a := range b.accounts {
 		a.minHeld.Store(a.Held())
 	}
-	b.watching, b.granted = true, false
+	b.watching = true
+	b.granted = false
 	time.AfterFunc(stallTimeout, b.checkStall)
 }
 
@@ -433,7 +435,8 @@ func (b *Budget) checkStall() {
 	}
 	b.rounds++
 	if !b.granted || b.rounds%starvationRounds == 0 {
-		held, sum := make(map[*Account]int64, len(b.accounts)), int64(0)
+		held := make(map[*Account]int64, len(b.accounts))
+		sum := int64(0)
 		for a := range b.accounts {
 			held[a] = a.minHeld.Load()
 			sum += held[a]

@@ -30,7 +30,9 @@ func reserveAsync(a *Account, n int64) chan error {
 func TestHeavyAccountsWaitWhileLightOnesAreServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testLimit)
-		first, heavy, light := openHolding(b, 400*kib), openHolding(b, 500*kib), openHolding(b, 0)
+		first := openHolding(b, 400*kib)
+		heavy := openHolding(b, 500*kib)
+		light := openHolding(b, 0)
 		done := reserveAsync(heavy, 10*kib)
 		if len(done) != 0 {
 			t.Fatal("the heavy account got the last free memory")
@@ -52,7 +54,9 @@ func TestHeavyAccountsWaitWhileLightOnesAreServed(t *testing.T) {
 func TestStallEvictsThoseThatSitOnMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testLimit)
-		passing, sitting, lighter := openHolding(b, 380*kib), openHolding(b, 300*kib), openHolding(b, 250*kib)
+		passing := openHolding(b, 380*kib)
+		sitting := openHolding(b, 300*kib)
+		lighter := openHolding(b, 250*kib)
 		done := reserveAsync(openHolding(b, 0), 260*kib)
 		passing.Release(200 * kib) // its request ends, and the next one arrives
 		passing.Charge(200 * kib)
@@ -68,7 +72,8 @@ func TestStallEvictsThoseThatSitOnMemory(t *testing.T) {
 
 func TestChargeBeyondTheLimitEvictsTheHeaviest(t *testing.T) {
 	b := New(testLimit)
-	heavy, light := b.Open(kib, func() {}), b.Open(kib, func() {})
+	heavy := b.Open(kib, func() {})
+	light := b.Open(kib, func() {})
 	heavy.Charge(900 * kib)
 	light.Charge(200 * kib)
 	if !heavy.Evicted() || light.Evicted() {
@@ -88,7 +93,8 @@ func TestChargeBeyondTheLimitEvictsTheHeaviest(t *testing.T) {
 
 func TestLightAccountDisplacesTheHeaviest(t *testing.T) {
 	b := New(testLimit)
-	heavy, light := b.Open(0, func() {}), b.Open(0, func() {})
+	heavy := b.Open(0, func() {})
+	light := b.Open(0, func() {})
 	heavy.Charge(testLimit)
 	if !light.TryReserve(testLimit/lightShare) || !heavy.Evicted() || light.TryReserve(1) {
 		t.Errorf("the light account holds %d bytes; the heavy one is evicted: %t", light.Held(), heavy.Evicted())
@@ -98,7 +104,9 @@ func TestLightAccountDisplacesTheHeaviest(t *testing.T) {
 func TestTooManyConnectionsEvictTheIdlest(t *testing.T) {
 	b := New(testLimit)
 	open := func() *Account { return b.Open(testLimit/4, func() {}) }
-	active, idle, newer := open(), open(), open()
+	active := open()
+	idle := open()
+	newer := open()
 	active.TryReserve(1)
 	if newest := open(); !idle.Evicted() || active.Evicted() || newer.Evicted() || newest.Evicted() {
 		t.Errorf("evicted: idle %t, active %t, newer %t, newest %t", idle.Evicted(), active.Evicted(), newer.Evicted(), newest.Evicted())

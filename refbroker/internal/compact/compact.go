@@ -31,12 +31,14 @@ func (l *Log) Compact(ctx context.Context, done int64) (int64, error) {
 		return done, ErrClosed
 	}
 	l.mu.RLock()
-	segments, broken := l.segments, l.fatalErr
+	segments := l.segments
+	broken := l.fatalErr
 	l.mu.RUnlock()
 	if broken != nil || len(segments) < 2 {
 		return done, broken
 	}
-	old, boundary := segments[:len(segments)-1], segments[len(segments)-1].base
+	old := segments[:len(segments)-1]
+	boundary := segments[len(segments)-1].base
 	last := old[len(old)-1].last
 	if last <= done {
 		return done, nil
@@ -139,7 +141,8 @@ const (
 
 func (f *Dirs) staging() Dirs {
 	to := *f
-	to.Records, to.Units = filepath.Join(f.Records, stagingDir), filepath.Join(f.Units, stagingDir)
+	to.Records = filepath.Join(f.Records, stagingDir)
+	to.Units = filepath.Join(f.Units, stagingDir)
 	return to
 }
 

@@ -104,7 +104,9 @@ func expected(n int64) values {
 
 // replay reads a log from the beginning, and checks each message on the way.
 func replay(l *Log) (values, int, error) {
-	v, count, before := values{}, 0, int64(-1)
+	v := values{}
+	count := 0
+	before := int64(-1)
 	for at := int64(0); at < l.Next(); {
 		records, next, err := l.Read(at, 4, 500)
 		if err != nil || next <= at {
@@ -385,7 +387,8 @@ func TestInvalidDirectories(t *testing.T) {
 func TestReadWhileCompacting(t *testing.T) {
 	t.Parallel()
 	l := open(t, vfstest.NewDisk(1, 0))
-	stop, ended := make(chan struct{}), make(chan error, 1)
+	stop := make(chan struct{})
+	ended := make(chan error, 1)
 	go func() {
 		for {
 			select {

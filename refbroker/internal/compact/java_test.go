@@ -64,7 +64,8 @@ func replaceLikeJava(disk *vfstest.Disk, old []segment, steps int, reader bool) 
 	f := small(disk)
 	var all []func() error
 	for _, dir := range []string{f.Records, f.Units} { // "compacting" is called "new" here until now
-		below, entries := filepath.Join(dir, javaTempDir), []fs.DirEntry(nil)
+		below := filepath.Join(dir, javaTempDir)
+		entries := []fs.DirEntry(nil)
 		err := disk.Rename(filepath.Join(dir, stagingDir), below)
 		if err == nil {
 			entries, err = disk.ReadDir(below)

@@ -157,7 +157,9 @@ func (l *Log) Read(offset int64, limit int, bytes int64) (records []Record, next
 	l.filesMu.RLock()
 	defer l.filesMu.RUnlock()
 	l.mu.RLock()
-	segments, end, broken := l.segments, l.next, l.fatalErr
+	segments := l.segments
+	end := l.next
+	broken := l.fatalErr
 	l.mu.RUnlock()
 	if broken != nil {
 		return nil, offset, broken
@@ -196,7 +198,8 @@ func (l *Log) Truncate(offset int64) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.segments, l.next = kept, min(l.next, offset)
+	l.segments = kept
+	l.next = min(l.next, offset)
 	l.added = l.next
 	l.tail = writer{Dirs: &l.files, segments: slices.Clone(kept[max(len(kept)-1, 0):])}
 	return nil

@@ -348,6 +348,8 @@ func (f *Dirs) shorten(s *segment, count int64) error {
 	if err != nil {
 		return err
 	}
-	s.count, s.end, s.last = count, units[0].end()-s.base, units[0].offset
+	s.count = count
+	s.end = units[0].end() - s.base
+	s.last = units[0].offset
 	return nil
 }

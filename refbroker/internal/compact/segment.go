@@ -126,7 +126,9 @@ func (s *segment) addUnit(u *unit) {
 	if s.count == 0 {
 		s.first = u.offset
 	}
-	s.count, s.end, s.last = s.count+1, u.end()-s.base, u.offset
+	s.count = s.count + 1
+	s.end = u.end() - s.base
+	s.last = u.offset
 }
 
 func filePath(dir string, base int64) string { return filepath.Join(dir, fmt.Sprintf("%020d", base)) }
@@ -281,7 +283,8 @@ func (w *writer) flush() error {
 	if err := w.write(w.Units, s.base, s.count*unitSize-int64(len(w.unitBuf)), w.unitBuf); err != nil {
 		return err
 	}
-	w.records, w.unitBuf = nil, nil
+	w.records = nil
+	w.unitBuf = nil
 	return nil
 }
 

@@ -230,7 +230,9 @@ func TestLines(t *testing.T) {
 func TestSave(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	own, link, next := filepath.Join(dir, "own"), filepath.Join(dir, "link"), filepath.Join(dir, "own.tmp")
+	own := filepath.Join(dir, "own")
+	link := filepath.Join(dir, "link")
+	next := filepath.Join(dir, "own.tmp")
 	l := NewLive(&sample{Name: "n"}, nil)
 	check := func(what, want string) {
 		t.Helper()

@@ -155,7 +155,8 @@ func (l *Live[T]) Save(path string) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	values, mode := l.values(), fs.FileMode(0o644)
+	values := l.values()
+	mode := fs.FileMode(0o644)
 	for key, value := range values {
 		if isSecret(key, value) {
 			mode = 0o600

@@ -204,7 +204,8 @@ func (c *Config) groupOfDLedger() (*group, peerKeys, error) {
 
 func (c *Config) groupOfJRaft() (*group, peerKeys, error) {
 	keys := peerKeys{"jRaftInitConf", "jRaftServerId", c.JRaftSelf}
-	peers, addrs := strings.Split(c.JRaftPeers, ","), strings.Split(c.JRaftAddrs, ",")
+	peers := strings.Split(c.JRaftPeers, ",")
+	addrs := strings.Split(c.JRaftAddrs, ",")
 	if len(peers) != len(addrs) {
 		return nil, keys, configErrorf("jRaftInitConf has %d addresses and jRaftControllerRPCAddr %d: "+
 			"each controller needs one in both, in the same order", len(peers), len(addrs))

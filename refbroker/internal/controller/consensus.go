@@ -57,8 +57,10 @@ func raftConfig(cfg *Config, g *group, log *slog.Logger) *raft.Config {
 	} else if cfg.Type == typeJRaft && cfg.JRaftElectionTimeout > 0 {
 		rc.HeartbeatTimeout = time.Duration(cfg.JRaftElectionTimeout) * time.Millisecond
 	}
-	rc.ElectionTimeout, rc.LeaderLeaseTimeout = rc.HeartbeatTimeout, rc.HeartbeatTimeout
-	rc.TrailingLogs, rc.SnapshotThreshold = trailingLogs, snapshotThreshold
+	rc.ElectionTimeout = rc.HeartbeatTimeout
+	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout
+	rc.TrailingLogs = trailingLogs
+	rc.SnapshotThreshold = snapshotThreshold
 	if cfg.Type == typeJRaft && cfg.JRaftSnapshotSeconds > 0 {
 		rc.SnapshotInterval = time.Duration(cfg.JRaftSnapshotSeconds) * time.Second
 	}

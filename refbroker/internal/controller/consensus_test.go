@@ -28,7 +28,8 @@ func (f *fullDisk) SetUint64(key []byte, n uint64) error {
 func TestRetryingStableStore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		stop, log := make(chan struct{}), &events{}
+		stop := make(chan struct{})
+		log := &events{}
 		p := &retryingStableStore{&fullDisk{raft.NewInmemStore(), 5}, slog.New(log), stop}
 		if err := p.SetUint64([]byte("term"), 7); err != nil {
 			t.Fatal(err)

@@ -140,12 +140,17 @@ func newTestGroup(t *testing.T, n int, set func(*Config)) *testGroup {
 	dir := storetest.TempDir(t)
 	for i := range n {
 		cfg := DefaultConfig()
-		cfg.Group, cfg.Peers, cfg.SelfID = "group1", strings.Join(peers, ";"), fmt.Sprintf("n%d", i)
-		cfg.BindAddress, cfg.StorePath, cfg.ConfigStorePath = hosts[i], dir, dir+"/controller.properties"
+		cfg.Group = "group1"
+		cfg.Peers = strings.Join(peers, ";")
+		cfg.SelfID = fmt.Sprintf("n%d", i)
+		cfg.BindAddress = hosts[i]
+		cfg.StorePath = dir
+		cfg.ConfigStorePath = dir + "/controller.properties"
 		if set != nil {
 			set(&cfg)
 		}
-		g.cfgs, g.nodes = append(g.cfgs, cfg), append(g.nodes, nil)
+		g.cfgs = append(g.cfgs, cfg)
+		g.nodes = append(g.nodes, nil)
 	}
 	t.Cleanup(func() {
 		for i := range g.nodes {
@@ -414,7 +419,9 @@ func TestFailover(t *testing.T) {
 		t.Run(tc.cause, func(t *testing.T) {
 			t.Parallel()
 			g := newTestGroup(t, 3, nil)
-			one, two, three := g.broker(1, 100), g.broker(2, 50), g.broker(3, 70)
+			one := g.broker(1, 100)
+			two := g.broker(2, 50)
+			three := g.broker(3, 70)
 			if m, code := g.elect(1); code != 0 || m.MasterBrokerID != 1 || m.MasterAddress != one.addr || m.MasterEpoch != 1 {
 				t.Fatalf("first election: %+v, %d", m, code)
 			}
@@ -430,7 +437,9 @@ func TestFailover(t *testing.T) {
 			await(t, "events in the log", func() bool {
 				return another() || len(g.log.find(logChanged)) >= 4 && len(g.log.find(logNotified)) == 2 // two elections, two living replicas at least
 			})
-			lost, elected, notified := g.log.find(logLost), g.log.find(logElected), g.log.find(logNotified)
+			lost := g.log.find(logLost)
+			elected := g.log.find(logElected)
+			notified := g.log.find(logNotified)
 			if another() {
 				return // each leader has logged a part
 			}
@@ -449,7 +458,8 @@ func TestFailover(t *testing.T) {
 func TestLeaderAndMasterDie(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, 3, nil)
-	one, two := g.broker(1, 100), g.broker(2, 50)
+	one := g.broker(1, 100)
+	two := g.broker(2, 50)
 	g.elect(1)
 	g.sync(1, 2)
 	dead := g.leader()
@@ -473,7 +483,8 @@ func TestLeaderAndMasterDie(t *testing.T) {
 func TestRestart(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, 3, func(c *Config) { c.VerifiedReads = true })
-	one, two := g.broker(1, 100), g.broker(2, 50)
+	one := g.broker(1, 100)
+	two := g.broker(2, 50)
 	g.elect(1)
 	g.sync(1, 2)
 	two.awaitMaster(1)
@@ -513,7 +524,8 @@ func TestRestart(t *testing.T) {
 func TestMasterComesBack(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, 1, nil)
-	one, two := g.broker(1, 100), g.broker(2, 50)
+	one := g.broker(1, 100)
+	two := g.broker(2, 50)
 	g.elect(1)
 	one.kill() // alone in sync
 	await(t, "no master", func() bool { return len(g.log.find("no master elected")) == 1 })
@@ -535,7 +547,8 @@ func TestMasterComesBack(t *testing.T) {
 func TestUncleanAtRunTime(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, 1, func(c *Config) { c.ScanMasterInterval = 50 })
-	one, two := g.broker(1, 100), g.broker(2, 50)
+	one := g.broker(1, 100)
+	two := g.broker(2, 50)
 	g.elect(1)
 	one.kill()
 	await(t, "no master", func() bool { return len(g.log.find("no master elected")) == 1 })
@@ -588,10 +601,13 @@ func TestJRaftSettings(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, 3, func(c *Config) {
 		at := regexp.MustCompile(`n\d-([0-9.]+):\d+;?`)
-		c.Type, c.Group, c.SelfID = typeJRaft, "", ""
+		c.Type = typeJRaft
+		c.Group = ""
+		c.SelfID = ""
 		c.JRaftPeers = strings.TrimSuffix(at.ReplaceAllString(c.Peers, "$1:9880,"), ",")
 		c.JRaftAddrs = strings.TrimSuffix(at.ReplaceAllString(c.Peers, "$1:9770,"), ",")
-		c.JRaftSelf, c.Peers = c.BindAddress+":9880", ""
+		c.JRaftSelf = c.BindAddress + ":9880"
+		c.Peers = ""
 	})
 	g.broker(1, 100)
 	if m, code := g.elect(1); code != 0 || m.MasterBrokerID != 1 {

@@ -27,7 +27,10 @@ func with(change func(s *syncStateInfo)) *syncStateInfo {
 	return s
 }
 
-func masterless(s *syncStateInfo) { s.Master, s.MasterEpoch = 0, 3 }
+func masterless(s *syncStateInfo) {
+	s.Master = 0
+	s.MasterEpoch = 3
+}
 
 func replaced(s *syncStateInfo) { s.Replaced = []int64{2} }
 
@@ -44,7 +47,10 @@ func TestEvents(t *testing.T) {
 	t.Parallel()
 	became := func(master int64) *syncStateInfo {
 		return with(func(s *syncStateInfo) {
-			s.Master, s.MasterEpoch, s.InSync, s.SetEpoch = master, s.MasterEpoch+1, []int64{master}, s.SetEpoch+1
+			s.Master = master
+			s.MasterEpoch = s.MasterEpoch + 1
+			s.InSync = []int64{master}
+			s.SetEpoch = s.SetEpoch + 1
 		})
 	}
 	first := &syncStateInfo{Cluster: "c", NextID: 2, Replicas: map[int64]replica{1: {"a:1", "a"}}}
@@ -63,9 +69,16 @@ func TestEvents(t *testing.T) {
 		{"another's id", three(), event{Apply: &applyIDEvent{"c", 2, replica{"a:2", "x"}}}, nil, 2014},
 		{"another cluster", three(), event{Apply: &applyIDEvent{"d", 4, replica{"a:4", "d"}}}, nil, 2014},
 		{"a free id", three(), event{Apply: &applyIDEvent{"c", 4, replica{"a:4", "d"}}},
-			with(func(s *syncStateInfo) { s.NextID, s.Replicas[4] = 5, replica{"a:4", "d"} }), 0},
+			with(func(s *syncStateInfo) {
+				s.NextID = 5
+				s.Replicas[4] = replica{"a:4", "d"}
+			}), 0},
 		{"a new id at a known address", three(), event{Apply: &applyIDEvent{"c", 4, replica{"a:2", "d"}}},
-			with(func(s *syncStateInfo) { s.NextID, s.Replicas[4], s.Replaced = 5, replica{"a:2", "d"}, []int64{2} }), 0},
+			with(func(s *syncStateInfo) {
+				s.NextID = 5
+				s.Replicas[4] = replica{"a:2", "d"}
+				s.Replaced = []int64{2}
+			}), 0},
 		{"elect a replaced id", with(replaced), event{Elect: &electEvent{ID: 2, Alive: candidates(2)}}, nil, 2012},
 		{"register a replaced id", with(replaced), event{Register: &registerEvent{2, "a:2", ""}}, three(), 0},
 
@@ -85,8 +98,14 @@ func TestEvents(t *testing.T) {
 		{"alter with a stranger", three(), event{Alter: &alterEvent{1, 2, 5, []int64{1, 9}, []int64{1, 9}}}, nil, 2003},
 		{"alter with the dead", three(), event{Alter: &alterEvent{1, 2, 5, []int64{1, 3}, []int64{1}}}, nil, 2006},
 		{"alter without the master", three(), event{Alter: &alterEvent{1, 2, 5, []int64{2}, []int64{1, 2}}}, nil, 2013},
-		{"one leaves", three(), event{Alter: &alterEvent{1, 2, 5, []int64{1}, []int64{1}}}, with(func(s *syncStateInfo) { s.InSync, s.SetEpoch = []int64{1}, 6 }), 0},
-		{"one joins", three(), event{Alter: &alterEvent{1, 2, 5, []int64{3, 2, 1}, []int64{1, 2, 3}}}, with(func(s *syncStateInfo) { s.InSync, s.SetEpoch = []int64{1, 2, 3}, 6 }), 0},
+		{"one leaves", three(), event{Alter: &alterEvent{1, 2, 5, []int64{1}, []int64{1}}}, with(func(s *syncStateInfo) {
+			s.InSync = []int64{1}
+			s.SetEpoch = 6
+		}), 0},
+		{"one joins", three(), event{Alter: &alterEvent{1, 2, 5, []int64{3, 2, 1}, []int64{1, 2, 3}}}, with(func(s *syncStateInfo) {
+			s.InSync = []int64{1, 2, 3}
+			s.SetEpoch = 6
+		}), 0},
 
 		{"elect for nobody", nil, event{Elect: &electEvent{ID: 1}}, nil, 2010},
 		{"the first to ask", first, event{Elect: &electEvent{ID: 1}}, elected, 0},
@@ -117,7 +136,8 @@ func TestEvents(t *testing.T) {
 			with(func(s *syncStateInfo) {
 				delete(s.Replicas, 1)
 				masterless(s)
-				s.InSync, s.SetEpoch = []int64{2}, 6
+				s.InSync = []int64{2}
+				s.SetEpoch = 6
 			}), 0},
 		{"clean one by one", three(), event{Clean: &cleanEvent{IDs: []int64{1, 2, 3}}}, gone, 0},
 		{"from the future", three(), event{}, nil, 3},
@@ -149,7 +169,8 @@ func TestElectPolicy(t *testing.T) {
 	t.Parallel()
 	s := &syncStateInfo{Replicas: map[int64]replica{}, MasterEpoch: 1}
 	for id := int64(1); id <= 4; id++ {
-		s.Replicas[id], s.InSync = replica{}, append(s.InSync, id)
+		s.Replicas[id] = replica{}
+		s.InSync = append(s.InSync, id)
 	}
 	for i, tc := range []struct {
 		a, b candidate // a is better

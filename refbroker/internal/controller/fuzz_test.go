@@ -45,7 +45,9 @@ type victim struct {
 
 func startVictim(t testing.TB) *victim {
 	v := &victim{t: t, cfg: DefaultConfig()}
-	v.cfg.Peers, v.cfg.SelfID, v.cfg.StorePath = "n0-a:1;n1-b:1;n2-c:1", "n0", storetest.TempDir(t)
+	v.cfg.Peers = "n0-a:1;n1-b:1;n2-c:1"
+	v.cfg.SelfID = "n0"
+	v.cfg.StorePath = storetest.TempDir(t)
 	v.start()
 	t.Cleanup(v.stop)
 	return v
@@ -176,7 +178,8 @@ func FuzzRaftRequests(f *testing.F) {
 	f.Fuzz(func(t *testing.T, steps []byte, data string) {
 		v := startVictim(t)
 		for s := range slices.Chunk(steps[:min(len(steps)/5, 12)*5], 5) {
-			index, term := uint64(s[3]), uint64(s[4])
+			index := uint64(s[3])
+			term := uint64(s[4])
 			switch s[0] {
 			case snapshot:
 				v.installSnapshot(index, term, v.voters(), data)

@@ -65,7 +65,9 @@ func (c *Controller) metadata(*remoting.Request) *protocol.Command {
 	if cons := c.consensus.Load(); cons != nil {
 		_, id := cons.raft.LeaderWithID()
 		leader, _ := g.find(string(id))
-		m.LeaderID, m.LeaderAddress, m.IsLeader = leader.id, leader.addr, leader.id == g.self.id
+		m.LeaderID = leader.id
+		m.LeaderAddress = leader.addr
+		m.IsLeader = leader.id == g.self.id
 	}
 	return newResponse(statusOK, &m, nil)
 }
@@ -124,8 +126,10 @@ func (c *Controller) registerBroker(_ *remoting.Request, q *protocol.RegisterBro
 	}
 	if s.Master != 0 && c.live.mayBeAlive(s.identity(q.BrokerName, s.Master)) {
 		m := s.masterInfo()
-		result.MasterBrokerID, result.MasterAddress = m.MasterBrokerID, m.MasterAddress
-		result.MasterEpoch, result.SyncStateSetEpoch = m.MasterEpoch, m.SyncStateSetEpoch
+		result.MasterBrokerID = m.MasterBrokerID
+		result.MasterAddress = m.MasterAddress
+		result.MasterEpoch = m.MasterEpoch
+		result.SyncStateSetEpoch = m.SyncStateSetEpoch
 	}
 	return newResponse(statusOK, &result, s.syncState())
 }

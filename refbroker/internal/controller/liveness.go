@@ -63,7 +63,8 @@ func (l *liveness) recordHeartbeat(h *protocol.BrokerHeartbeatRequestHeader, con
 	defer l.mu.Unlock()
 	p := l.live[who]
 	if p == nil {
-		p, appeared = &lastHeartbeat{}, true
+		p = &lastHeartbeat{}
+		appeared = true
 		l.live[identity{strings.Clone(who.cluster), strings.Clone(who.name), who.id, strings.Clone(who.addr)}] = p // do not retain the header
 		delete(l.lost, who)
 	}
@@ -88,7 +89,10 @@ func (l *liveness) removeConn(conn *remoting.Conn) []brokerLoss {
 		case other.conn == conn:
 			p.other = nil
 		case p.conn == conn && time.Since(other.last) <= other.timeout:
-			p.conn, p.candidate, p.other = other.conn, other.candidate, nil // last stays, because a lease may depend on it
+			// last stays, because a lease may depend on it
+			p.conn = other.conn
+			p.candidate = other.candidate
+			p.other = nil
 		}
 		return p.conn == conn
 	})

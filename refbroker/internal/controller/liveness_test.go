@@ -15,7 +15,8 @@ func TestLiveness(t *testing.T) {
 	beat := func(l *liveness, id int64, life time.Duration, conn *remoting.Conn) {
 		l.recordHeartbeat(&protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id, TimeoutMillis: life.Milliseconds()}, conn)
 	}
-	one, two := identity{"c", "b", 1, ""}, identity{"c", "b", 2, ""}
+	one := identity{"c", "b", 1, ""}
+	two := identity{"c", "b", 2, ""}
 	dead := func(t *testing.T, l *liveness, who identity, want bool) {
 		t.Helper()
 		if _, got := l.checkDead(who); got != want {
@@ -84,7 +85,8 @@ func TestLiveness(t *testing.T) {
 			}
 		},
 		"an old connection ends": func(t *testing.T, l *liveness) {
-			old, now := new(remoting.Conn), new(remoting.Conn)
+			old := new(remoting.Conn)
+			now := new(remoting.Conn)
 			beat(l, 1, time.Hour, old)
 			beat(l, 1, time.Hour, now)
 			if lost := l.removeConn(old); len(lost) != 0 {
@@ -95,7 +97,8 @@ func TestLiveness(t *testing.T) {
 			dead(t, l, one, true)
 		},
 		"an old connection ends after a late heartbeat": func(t *testing.T, l *liveness) {
-			old, now := new(remoting.Conn), new(remoting.Conn)
+			old := new(remoting.Conn)
+			now := new(remoting.Conn)
 			beat(l, 1, time.Hour, now)
 			beat(l, 1, time.Hour, old)
 			beat(l, 1, time.Hour, old)
@@ -105,7 +108,8 @@ func TestLiveness(t *testing.T) {
 			dead(t, l, one, true)
 		},
 		"a silent connection keeps nobody alive": func(t *testing.T, l *liveness) {
-			old, now := new(remoting.Conn), new(remoting.Conn)
+			old := new(remoting.Conn)
+			now := new(remoting.Conn)
 			beat(l, 1, time.Second, old)
 			beat(l, 1, time.Hour, now)
 			time.Sleep(time.Second + time.Millisecond)
@@ -125,7 +129,9 @@ func TestLiveness(t *testing.T) {
 func TestLostTogether(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, 1, nil)
-	one, two, three := g.broker(1, 100), g.broker(2, 70), g.broker(3, 50)
+	one := g.broker(1, 100)
+	two := g.broker(2, 70)
+	three := g.broker(3, 50)
 	g.elect(1)
 	g.sync(1, 2, 3)
 	two.hang()

@@ -52,7 +52,8 @@ func (c *Controller) startExporter() (err error) {
 }
 
 func (m *metrics) recordResponse(r *remoting.Request, code protocol.ResponseCode) {
-	name, status := r.Code.Name(), "success"
+	name := r.Code.Name()
+	status := "success"
 	if r.Code == protocol.CodeBrokerHeartbeat {
 		name = "CONTROLLER_" + name
 	}
@@ -79,7 +80,8 @@ func (m *metrics) recordProposal(e *event, o *applyResult, took time.Duration, e
 }
 
 func (m *metrics) recordElection(name string, o *applyResult) {
-	cluster, result := "", "no_master_elected"
+	cluster := ""
+	result := "no_master_elected"
 	if o.after != nil {
 		cluster = o.after.Cluster
 	}

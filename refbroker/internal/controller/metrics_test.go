@@ -10,7 +10,10 @@ import (
 
 func TestMetrics(t *testing.T) {
 	t.Parallel()
-	g := newTestGroup(t, 1, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
+	g := newTestGroup(t, 1, func(c *Config) {
+		c.Metrics.Type = "PROM"
+		c.Metrics.Port = 0
+	})
 	g.broker(1, 0)
 	g.broker(2, 0)
 	if _, code := g.elect(1); code != protocol.RespSuccess {
@@ -40,7 +43,10 @@ func TestMetrics(t *testing.T) {
 // controller still has metrics.
 func TestMetricsOfAnyName(t *testing.T) {
 	t.Parallel()
-	g := newTestGroup(t, 1, func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
+	g := newTestGroup(t, 1, func(c *Config) {
+		c.Metrics.Type = "PROM"
+		c.Metrics.Port = 0
+	})
 	h := protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: "\xff", BrokerAddr: "127.0.0.1:1", BrokerID: 1, TimeoutMillis: time.Hour.Milliseconds()}
 	if code := g.invoke(protocol.CodeBrokerHeartbeat, &h, nil, nil, nil); code != protocol.RespSuccess {
 		t.Fatalf("heartbeat: code %d", code)

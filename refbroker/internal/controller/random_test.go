@@ -92,7 +92,8 @@ func randomEvent(r *rand.Rand, s *syncStateInfo) *event {
 	case n < 60:
 		a := &alterEvent{s.Master, near(s.MasterEpoch), near(s.SetEpoch), some(), some()}
 		if r.IntN(4) > 0 {
-			a.InSync, a.Alive = append(a.InSync, s.Master), []int64{1, 2, 3, 4, 5}
+			a.InSync = append(a.InSync, s.Master)
+			a.Alive = []int64{1, 2, 3, 4, 5}
 		}
 		return &event{Alter: a}
 	case n < 98:
@@ -185,7 +186,9 @@ func TestPlantedBugs(t *testing.T) {
 		"who is forgotten stays master": func(e *event, s *syncStateInfo) (*syncStateInfo, status) {
 			after, v := e.apply(s)
 			if e.Clean != nil && after != nil && after != s {
-				after.Master, after.MasterEpoch, after.InSync = s.Master, s.MasterEpoch, s.InSync
+				after.Master = s.Master
+				after.MasterEpoch = s.MasterEpoch
+				after.InSync = s.InSync
 			}
 			return after, v
 		},

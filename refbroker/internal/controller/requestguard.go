@@ -87,7 +87,8 @@ const maxIndex = 1 << 62
 
 // checkEntries requires consecutive indexes, and terms that do not decrease.
 func (g *requestGuard) checkEntries(q *raft.AppendEntriesRequest) error {
-	index, term := q.PrevLogEntry, q.PrevLogTerm
+	index := q.PrevLogEntry
+	term := q.PrevLogTerm
 	for _, l := range q.Entries {
 		if l == nil || l.Index != index+1 || l.Term < term || l.Term > q.Term || index > maxIndex {
 			return errors.New("an entry does not continue the log")

@@ -19,7 +19,10 @@ func TestSoakLeaders(t *testing.T) {
 		if err := hog.Start(); err != nil {
 			t.Fatal(err)
 		}
-		defer func() { _, _ = hog.Process.Kill(), hog.Wait() }()
+		defer func() {
+			_ = hog.Process.Kill()
+			_ = hog.Wait()
+		}()
 	}
 	var gaps []time.Duration
 	for range 12 {

@@ -20,10 +20,18 @@ import (
 func TestGroupSettings(t *testing.T) {
 	t.Parallel()
 	dledger := func(peers, self string) func(*Config) {
-		return func(c *Config) { c.Peers, c.SelfID = peers, self }
+		return func(c *Config) {
+			c.Peers = peers
+			c.SelfID = self
+		}
 	}
 	jraft := func(peers, addrs, self string) func(*Config) {
-		return func(c *Config) { c.Type, c.JRaftPeers, c.JRaftAddrs, c.JRaftSelf = typeJRaft, peers, addrs, self }
+		return func(c *Config) {
+			c.Type = typeJRaft
+			c.JRaftPeers = peers
+			c.JRaftAddrs = addrs
+			c.JRaftSelf = self
+		}
 	}
 	for _, tc := range []struct {
 		set  func(*Config)
@@ -279,11 +287,15 @@ func TestRejectedByPeers(t *testing.T) {
 	}
 	g.start(0)
 	more := elsewhere(func(c *Config) {
-		c.Peers, c.SelfID, c.BindAddress = c.Peers+";n2-127.9.9.9:9878", "n2", "127.9.9.9"
+		c.Peers = c.Peers + ";n2-127.9.9.9:9878"
+		c.SelfID = "n2"
+		c.BindAddress = "127.9.9.9"
 	})
 	mustNotStart(t, more, ErrConfig, "name the controllers [n0 n1], not [n0 n1 n2]", "fix")
 	other := elsewhere(func(c *Config) {
-		c.Group, c.SelfID, c.BindAddress = "group2", "n1", g.cfgs[1].BindAddress
+		c.Group = "group2"
+		c.SelfID = "n1"
+		c.BindAddress = g.cfgs[1].BindAddress
 		g.stop(1)
 	})
 	mustNotStart(t, other, ErrConfig, `its group is "group1", not "group2"`)
@@ -305,7 +317,8 @@ func TestLockedDirectory(t *testing.T) {
 		t.Error(err)
 	}
 	var tls remoting.TLSSettings
-	tls.Mode, tls.CertPath = "enforcing", "/none"
+	tls.Mode = "enforcing"
+	tls.CertPath = "/none"
 	cfg.TLSSettings = tls
 	c = newController(cfg, nil)
 	if err := c.Start(); !errors.Is(err, fs.ErrNotExist) {

@@ -66,7 +66,8 @@ func (s *syncStateInfo) identity(name string, id int64) identity {
 // clone returns a copy to be changed.
 func (s *syncStateInfo) clone() *syncStateInfo {
 	c := *s
-	c.Replicas, c.InSync = maps.Clone(s.Replicas), slices.Clone(s.InSync)
+	c.Replicas = maps.Clone(s.Replicas)
+	c.InSync = slices.Clone(s.InSync)
 	return &c
 }
 

@@ -111,7 +111,8 @@ func openStorage(cfg *Config, g *group) (*storage, error) {
 }
 
 func createStorage(cfg *Config, path string, want *owner) error {
-	fsys, storePath := cfg.fs(), cfg.storePath()
+	fsys := cfg.fs()
+	storePath := cfg.storePath()
 	for _, java := range []string{"dledger-" + want.ID, "raft_meta"} { // what Java's controllers leave there
 		java = filepath.Join(storePath, java)
 		if _, err := fsys.Stat(java); err == nil {

@@ -330,7 +330,8 @@ func (s *raftStream) authenticate(nc net.Conn) error {
 
 // checkHandshake returns why a caller does not belong to the group, or "" if it does.
 func (s *raftStream) checkHandshake(g *handshake) string {
-	own, self := s.group.Load(), s.self()
+	own := s.group.Load()
+	self := s.self()
 	switch {
 	case g.Group != own.name:
 		return fmt.Sprintf("its group is %q, not %q", own.name, g.Group)
@@ -401,7 +402,8 @@ func (s *raftStream) queryPeerLogs(except string) (logs peerLogs) {
 			resp, err := s.lookUp(p.raft, query)
 			mu.Lock()
 			defer mu.Unlock()
-			logs.nonEmpty, logs.unknown = logs.nonEmpty || resp == hasLogResponse, logs.unknown || err != nil
+			logs.nonEmpty = logs.nonEmpty || resp == hasLogResponse
+			logs.unknown = logs.unknown || err != nil
 		})
 	}
 	queries.Wait()

@@ -14,7 +14,9 @@ import (
 func TestVoteGuard(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		from, stop, others := make(chan raft.RPC), make(chan struct{}), peerLogs{}
+		from := make(chan raft.RPC)
+		stop := make(chan struct{})
+		others := peerLogs{}
 		n := &voteGuard{
 			log: slog.New(slog.DiscardHandler), queryPeerLogs: func(string) peerLogs { return others },
 			rpcs: make(chan raft.RPC), stop: stop,

@@ -179,7 +179,8 @@ const (
 )
 
 func serve(l net.Listener, metrics prometheus.Gatherer, log *slog.Logger) *Exporter {
-	addr, served := l.Addr().String(), make(chan error, 1)
+	addr := l.Addr().String()
+	served := make(chan error, 1)
 	options := promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: maxScrapes}
 	server := &http.Server{
 		Handler:     promhttp.HandlerFor(metrics, options), // any path, as in Java

@@ -34,7 +34,8 @@ func Histogram(name, help string, buckets []float64, labels ...string) *promethe
 func Value(kind prometheus.ValueType, name, help string, value float64, labels ...string) prometheus.Metric {
 	var names, texts []string
 	for i := 0; i < len(labels); i += 2 {
-		names, texts = append(names, labels[i]), append(texts, toValidUTF8(labels[i+1]))
+		names = append(names, labels[i])
+		texts = append(texts, toValidUTF8(labels[i+1]))
 	}
 	return prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, names, nil), kind, value, texts...)
 }

@@ -15,7 +15,9 @@ import (
 func serveLabelled(t *testing.T, setting string, log *slog.Logger, source prometheus.Collector) exportertest.Scrape {
 	t.Helper()
 	s := DefaultSettings()
-	s.Type, s.Port, s.Label = "PROM", 0, setting
+	s.Type = "PROM"
+	s.Port = 0
+	s.Label = setting
 	if err := s.Check(); err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +48,8 @@ func TestCollectorGetsAnyName(t *testing.T) {
 	t.Parallel()
 	var said bytes.Buffer
 	s := DefaultSettings()
-	s.Type, s.Label = "LOG", "service.name:shop"
+	s.Type = "LOG"
+	s.Label = "service.name:shop"
 	e, err := Start(&s, "", nil, slog.New(slog.NewTextHandler(&said, nil)), newExample())
 	if err != nil {
 		t.Fatal(err)

@@ -62,7 +62,8 @@ func (s *Settings) push(meter string, source prometheus.Gatherer, log *slog.Logg
 // start exports at intervals until the Exporter is closed, and then once more.
 func (p *pusher) start(every time.Duration) *Exporter {
 	ctx, cancel := context.WithCancel(context.Background())
-	closing, done := make(chan struct{}), make(chan struct{})
+	closing := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		task.Every(closing, every, func() { p.export(ctx) })
@@ -102,7 +103,8 @@ func (p *pusher) exportOnce(ctx context.Context) error {
 		return err
 	}
 	if p.delta {
-		p.since, p.sent = now, countersByKey(all)
+		p.since = now
+		p.sent = countersByKey(all)
 	}
 	return nil
 }
@@ -131,9 +133,11 @@ func (s *Settings) toCollector() (func(context.Context, *otlp.ResourceMetrics) e
 	if to.Scheme == "http" {
 		security = insecure.NewCredentials()
 	}
-	target, options := "dns:///"+to.Host, []grpc.DialOption{grpc.WithTransportCredentials(security), grpc.WithDisableServiceConfig()}
+	target := "dns:///" + to.Host
+	options := []grpc.DialOption{grpc.WithTransportCredentials(security), grpc.WithDisableServiceConfig()}
 	if s.Network != nil { // only then: gRPC's own dialer honors HTTPS_PROXY
-		target, options = "passthrough:///"+to.Host, append(options, grpc.WithContextDialer(s.Network.Dial))
+		target = "passthrough:///" + to.Host
+		options = append(options, grpc.WithContextDialer(s.Network.Dial))
 	}
 	return func(ctx context.Context, all *otlp.ResourceMetrics) error {
 		conn, err := grpc.NewClient(target, options...)
@@ -274,7 +278,8 @@ func (s series) number() *otlp.NumberDataPoint {
 
 // histogram returns the increase of a histogram. Prometheus's buckets are cumulative; OTLP's are not.
 func (s series) histogram() *otlp.HistogramDataPoint {
-	now, sent := s.now.GetHistogram(), s.sent.GetHistogram()
+	now := s.now.GetHistogram()
+	sent := s.sent.GetHistogram()
 	sum := now.GetSampleSum() - sent.GetSampleSum()
 	h := &otlp.HistogramDataPoint{
 		Attributes: attributes(s.now), StartTimeUnixNano: s.from, TimeUnixNano: s.to,

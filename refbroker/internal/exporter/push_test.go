@@ -91,8 +91,12 @@ func compare(t *testing.T, exported []byte) {
 
 func TestCollectorGetsMetrics(t *testing.T) {
 	t.Parallel()
-	c, s := exportertest.NewCollector(t), DefaultSettings()
-	s.Type, s.Target, s.Interval, s.Header = "OTLP_GRPC", c.URL, 20, "Authorization:Basic YTpi,tenant:shop"
+	c := exportertest.NewCollector(t)
+	s := DefaultSettings()
+	s.Type = "OTLP_GRPC"
+	s.Target = c.URL
+	s.Interval = 20
+	s.Header = "Authorization:Basic YTpi,tenant:shop"
 	e := start(t, s, slog.New(slog.DiscardHandler))
 	got := c.Next()
 	if err := e.Close(); err != nil {
@@ -178,7 +182,8 @@ func countsOf(all *otlp.ResourceMetrics) (counted string, from, to uint64) {
 			counted += fmt.Sprint(d.GetAsInt(), " ")
 		}
 		for _, d := range m.GetGauge().GetDataPoints() {
-			from, to = d.StartTimeUnixNano, d.TimeUnixNano
+			from = d.StartTimeUnixNano
+			to = d.TimeUnixNano
 		}
 	}
 	return counted, from, to
@@ -211,7 +216,8 @@ func TestUnresponsiveCollector(t *testing.T) {
 func TestCollectorCertificateIsVerified(t *testing.T) {
 	t.Parallel()
 	other := httptest.NewUnstartedServer(nil)
-	other.EnableHTTP2, other.Config.ErrorLog = true, log.New(io.Discard, "", 0)
+	other.EnableHTTP2 = true
+	other.Config.ErrorLog = log.New(io.Discard, "", 0)
 	other.StartTLS()
 	defer other.Close()
 	s := Settings{Target: other.Listener.Addr().String()}

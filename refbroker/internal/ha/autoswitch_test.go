@@ -38,7 +38,8 @@ func (c *controller) change(master int64, want []int64) error {
 // handle handles a master's request.
 func (c *controller) handle(master int64, want []int64) error {
 	c.mu.Lock()
-	silent, same := c.silent > 0, slices.Equal(c.ids, want)
+	silent := c.silent > 0
+	same := slices.Equal(c.ids, want)
 	c.silent = max(0, c.silent-1)
 	c.mu.Unlock()
 	switch {
@@ -93,7 +94,10 @@ func TestFailover(t *testing.T) {
 	for name, cfg := range map[string]func(*store.Config){
 		"ASYNC_FLUSH": func(*store.Config) {},
 		"SYNC_FLUSH":  func(c *store.Config) { c.FlushDiskType = store.SyncFlush },
-		"pool":        func(c *store.Config) { c.TransientStorePoolEnable, c.CommitIntervalCommitLog = true, 5 },
+		"pool": func(c *store.Config) {
+			c.TransientStorePoolEnable = true
+			c.CommitIntervalCommitLog = 5
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -148,10 +152,13 @@ func TestSlaveLeavesTheSet(t *testing.T) {
 	var c controller
 	quick := func(cfg *Config) {
 		cfg.AllAckInSyncStateSet = true
-		cfg.HaMaxTimeSlaveNotCatchup, cfg.CheckSyncStateSetPeriod, cfg.SlaveTimeout = 300, 3_600_000, 3_600_000
+		cfg.HaMaxTimeSlaveNotCatchup = 300
+		cfg.CheckSyncStateSetPeriod = 3_600_000
+		cfg.SlaveTimeout = 3_600_000
 		cfg.HaSendHeartbeatInterval, cfg.HaHousekeepingInterval = 3_600_000, 7_200_000 // slaves learn in time without
 	}
-	a, b := c.node(t, replicaOptions{id: 1, cfg: quick}), c.node(t, replicaOptions{id: 2, cfg: quick})
+	a := c.node(t, replicaOptions{id: 1, cfg: quick})
+	b := c.node(t, replicaOptions{id: 2, cfg: quick})
 	c.elect(t, 1, a, b)
 	a.put("m", 10)
 	c.waitFor(t, 1, 2)
@@ -195,8 +202,12 @@ func TestSlaveLeavesTheSet(t *testing.T) {
 func TestControllerDoesNotRespond(t *testing.T) {
 	t.Parallel()
 	var c controller
-	quick := func(cfg *Config) { cfg.AllAckInSyncStateSet, cfg.CheckSyncStateSetPeriod = true, 100 }
-	a, b := c.node(t, replicaOptions{id: 1, cfg: quick}), c.node(t, replicaOptions{id: 2, cfg: quick})
+	quick := func(cfg *Config) {
+		cfg.AllAckInSyncStateSet = true
+		cfg.CheckSyncStateSetPeriod = 100
+	}
+	a := c.node(t, replicaOptions{id: 1, cfg: quick})
+	b := c.node(t, replicaOptions{id: 2, cfg: quick})
 	c.elect(t, 1, a)
 	c.mu.Lock()
 	c.silent = 1
@@ -219,8 +230,13 @@ func TestControllerDoesNotRespond(t *testing.T) {
 func TestRejectedSlave(t *testing.T) {
 	t.Parallel()
 	c := controller{reject: 2}
-	quick := func(cfg *Config) { cfg.AllAckInSyncStateSet, cfg.CheckSyncStateSetPeriod = true, 100 }
-	a, b, d := c.node(t, replicaOptions{id: 1, cfg: quick}), c.node(t, replicaOptions{id: 2, cfg: quick}), c.node(t, replicaOptions{id: 3, cfg: quick})
+	quick := func(cfg *Config) {
+		cfg.AllAckInSyncStateSet = true
+		cfg.CheckSyncStateSetPeriod = 100
+	}
+	a := c.node(t, replicaOptions{id: 1, cfg: quick})
+	b := c.node(t, replicaOptions{id: 2, cfg: quick})
+	d := c.node(t, replicaOptions{id: 3, cfg: quick})
 	c.elect(t, 1, a, b)
 	a.put("m", 10)
 	b.sameAs(a)
@@ -233,7 +249,11 @@ func TestRejectedSlave(t *testing.T) {
 func TestLearnerNeverJoins(t *testing.T) {
 	t.Parallel()
 	var c controller
-	a, b := c.node(t, replicaOptions{id: 1}), c.node(t, replicaOptions{id: 2, cfg: func(cfg *Config) { cfg.AsyncLearner, cfg.SyncFromLastFile = true, true }})
+	a := c.node(t, replicaOptions{id: 1})
+	b := c.node(t, replicaOptions{id: 2, cfg: func(cfg *Config) {
+		cfg.AsyncLearner = true
+		cfg.SyncFromLastFile = true
+	}})
 	a.startAsMaster(t, &c, 1000)
 	b.follow(1, a)
 	b.sameAs(a)
@@ -265,9 +285,12 @@ func TestExpiredLog(t *testing.T) {
 	t.Parallel()
 	var c controller
 	expires := func(cfg *store.Config) {
-		cfg.CleanResourceInterval, cfg.FileReservedTime, cfg.DeleteCommitLogFilesInterval = 5, 0, 1
+		cfg.CleanResourceInterval = 5
+		cfg.FileReservedTime = 0
+		cfg.DeleteCommitLogFilesInterval = 1
 	}
-	a, b := c.node(t, replicaOptions{id: 1, store: expires}), c.node(t, replicaOptions{id: 2})
+	a := c.node(t, replicaOptions{id: 1, store: expires})
+	b := c.node(t, replicaOptions{id: 2})
 	c.elect(t, 1, a, b)
 	a.put("one", 100)
 	b.sameAs(a)
@@ -303,7 +326,8 @@ func TestExpiredLog(t *testing.T) {
 func TestEmptySlaveIsElected(t *testing.T) {
 	t.Parallel()
 	var c controller
-	a, b := c.node(t, replicaOptions{id: 1}), c.node(t, replicaOptions{id: 2})
+	a := c.node(t, replicaOptions{id: 1})
+	b := c.node(t, replicaOptions{id: 2})
 	c.elect(t, 1, a, b)
 	c.waitFor(t, 1, 2)
 	c.elect(t, 2, b)

@@ -33,7 +33,8 @@ func TestGarbageOnThePort(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
 			var c controller
-			master, slave := c.node(t, replicaOptions{id: row.id}), c.node(t, replicaOptions{id: row.id * 2})
+			master := c.node(t, replicaOptions{id: row.id})
+			slave := c.node(t, replicaOptions{id: row.id * 2})
 			if row.id == 0 {
 				master.lead(0)
 			} else {
@@ -135,7 +136,8 @@ func TestBadMaster(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
 			var c controller
-			master, slave := c.node(t, replicaOptions{id: row.id / 2}), c.node(t, replicaOptions{id: row.id})
+			master := c.node(t, replicaOptions{id: row.id / 2})
+			slave := c.node(t, replicaOptions{id: row.id})
 			if row.id == 0 {
 				master.lead(0)
 			} else {
@@ -144,7 +146,8 @@ func TestBadMaster(t *testing.T) {
 			master.put("m", 20)
 			slave.follow(1, master)
 			slave.sameAs(master)
-			end, epochs := slave.st.MaxPhysical(), len(slave.Epochs())
+			end := slave.st.MaxPhysical()
+			epochs := len(slave.Epochs())
 			slave.stopFollower()
 			said := make(chan struct{}, 100)
 			addr := badMaster(t, func(conn net.Conn) {
@@ -198,7 +201,10 @@ func TestFirstReport(t *testing.T) {
 	t.Parallel()
 	record := protocol.AppendMessage(nil, &protocol.Message{Topic: "T", Body: make([]byte, 8)})
 	for atOnce, want := range map[bool]uint64{true: 0, false: 100} {
-		slave := start(t, replicaOptions{cfg: func(c *Config) { c.HaReportAtOnce, c.HaSendHeartbeatInterval = atOnce, 3_600_000 }})
+		slave := start(t, replicaOptions{cfg: func(c *Config) {
+			c.HaReportAtOnce = atOnce
+			c.HaSendHeartbeatInterval = 3_600_000
+		}})
 		first := make(chan uint64, 100)
 		addr := badMaster(t, func(conn net.Conn) {
 			b := make([]byte, reportSize)

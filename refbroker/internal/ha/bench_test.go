@@ -28,7 +28,8 @@ func benchReplica(b *testing.B) *replica {
 		*c = store.DefaultConfig()
 		c.StorePathRootDir = dir
 		c.MappedFileSizeCommitLog = 128 << 20
-		c.MaxHashSlotNum, c.MaxIndexNum = 100_000, 1_000_000
+		c.MaxHashSlotNum = 100_000
+		c.MaxIndexNum = 1_000_000
 	}})
 }
 
@@ -67,7 +68,8 @@ func BenchmarkLag(b *testing.B) {
 		senders int
 	}{{"1", 1}, {"16", 16}} {
 		b.Run("senders="+row.name, func(b *testing.B) {
-			master, slave := benchReplica(b), benchReplica(b)
+			master := benchReplica(b)
+			slave := benchReplica(b)
 			master.lead(0)
 			slave.follow(0, master)
 			eventually(b, "the slave is there", func() bool { return len(master.Status().Connections) == 1 })
@@ -112,7 +114,9 @@ func BenchmarkCatchUp(b *testing.B) {
 }
 
 func catchUp(b *testing.B, size int64) {
-	master, first, second := benchReplica(b), benchReplica(b), benchReplica(b)
+	master := benchReplica(b)
+	first := benchReplica(b)
+	second := benchReplica(b)
 	master.lead(0)
 	var count atomic.Int64
 	fill := make(chan struct{})
@@ -162,7 +166,8 @@ func timed(b *testing.B, f func()) (took, cpu time.Duration) {
 		}
 		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 	}
-	began, before := time.Now(), used()
+	began := time.Now()
+	before := used()
 	f()
 	return time.Since(began), used() - before
 }

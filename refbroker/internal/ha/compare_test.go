@@ -18,7 +18,9 @@ func TestAnotherLog(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var c controller
-			master, other, same := c.node(t, replicaOptions{id: id}), start(t, replicaOptions{}), start(t, replicaOptions{})
+			master := c.node(t, replicaOptions{id: id})
+			other := start(t, replicaOptions{})
+			same := start(t, replicaOptions{})
 			if id == 0 {
 				master.lead(0)
 			} else {
@@ -67,7 +69,8 @@ func TestAnotherLog(t *testing.T) {
 // log, neither while the master's log is shorter nor after it has grown again.
 func TestMasterLostTheEnd(t *testing.T) {
 	t.Parallel()
-	master, slave := start(t, replicaOptions{cfg: func(c *Config) { c.HaSendHeartbeatInterval = 20 }}), start(t, replicaOptions{})
+	master := start(t, replicaOptions{cfg: func(c *Config) { c.HaSendHeartbeatInterval = 20 }})
+	slave := start(t, replicaOptions{})
 	master.lead(0)
 	master.put("m", 10)
 	slave.follow(0, master)
@@ -91,7 +94,9 @@ func TestMasterLostTheEnd(t *testing.T) {
 func TestMasterHasTheLastFileOnly(t *testing.T) {
 	t.Parallel()
 	master, slave := start(t, replicaOptions{store: func(cfg *store.Config) {
-		cfg.CleanResourceInterval, cfg.FileReservedTime, cfg.DeleteCommitLogFilesInterval = 5, 0, 1
+		cfg.CleanResourceInterval = 5
+		cfg.FileReservedTime = 0
+		cfg.DeleteCommitLogFilesInterval = 1
 		cfg.DeleteWhen = "" // otherwise files would expire at 04:00
 	}}), start(t, replicaOptions{})
 	master.lead(0)
@@ -115,7 +120,8 @@ func TestMasterHasTheLastFileOnly(t *testing.T) {
 // sends a heartbeat before the first bytes of the log.
 func TestHeartbeatFirst(t *testing.T) {
 	t.Parallel()
-	master, slave := start(t, replicaOptions{}), start(t, replicaOptions{})
+	master := start(t, replicaOptions{})
+	slave := start(t, replicaOptions{})
 	master.lead(0)
 	master.put("m", 10)
 	slave.follow(0, master)

@@ -52,7 +52,8 @@ func TestBecomeMasterWithPartialRecord(t *testing.T) {
 	t.Parallel()
 	for k := range int64(40) {
 		var c controller
-		master, slave := c.node(t, replicaOptions{id: 1}), c.node(t, replicaOptions{id: 2})
+		master := c.node(t, replicaOptions{id: 1})
+		slave := c.node(t, replicaOptions{id: 2})
 		c.elect(t, 1, master)
 		master.put("m", 20)
 		cut := newCutter(t, master.addr, func(n int64) int64 {

@@ -38,7 +38,8 @@ func TestEpochFilesHeal(t *testing.T) {
 // TestFirstEpochWithDamagedBackup: the broker was killed before the first epoch's file had its name.
 func TestFirstEpochWithDamagedBackup(t *testing.T) {
 	t.Parallel()
-	disk, want := vfstest.NewDisk(1, 0), []Epoch{{Epoch: 1}}
+	disk := vfstest.NewDisk(1, 0)
+	want := []Epoch{{Epoch: 1}}
 	e := &epochCache{fs: disk, path: "/epochs"}
 	if err := errors.Join(e.set(want), disk.Rename(e.path, e.path+".tmp"), vfstest.Replace(disk, e.path+".bak", []byte("1"))); err != nil {
 		t.Fatal(err)

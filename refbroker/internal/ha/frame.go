@@ -93,8 +93,11 @@ func decodeFrame(b []byte, auto bool) (f frame, err error) {
 		if state := be.Uint32(b); state != stateTransfer {
 			return f, fmt.Errorf("%w: state %d instead of %d", errProtocol, state, stateTransfer)
 		}
-		size, f.offset = be.Uint32(b[4:]), int64(be.Uint64(b[8:]))
-		f.epoch, f.epochStart, f.confirmed = int32(be.Uint32(b[16:])), int64(be.Uint64(b[20:])), int64(be.Uint64(b[28:]))
+		size = be.Uint32(b[4:])
+		f.offset = int64(be.Uint64(b[8:]))
+		f.epoch = int32(be.Uint32(b[16:]))
+		f.epochStart = int64(be.Uint64(b[20:]))
+		f.confirmed = int64(be.Uint64(b[28:]))
 	} else {
 		f.offset, size = int64(be.Uint64(b)), be.Uint32(b[8:])
 	}

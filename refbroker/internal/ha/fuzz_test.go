@@ -87,7 +87,8 @@ func TestSlaveReadsAnything(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		b := slices.Clone(good)
 		for range 1 + r.IntN(3) {
-			at, n := r.IntN(len(b)-100), 1+r.IntN(40)
+			at := r.IntN(len(b) - 100)
+			n := 1 + r.IntN(40)
 			switch r.IntN(4) {
 			case 0:
 				b[at] ^= 1 << r.IntN(8)

@@ -138,7 +138,8 @@ func New(cfg Config, st Log, opt Options) (*Node, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, fmt.Errorf("replication: %w", err)
 	}
-	opt.FS, opt.Log = cmp.Or(opt.FS, vfs.OS), cmp.Or(opt.Log, slog.Default())
+	opt.FS = cmp.Or(opt.FS, vfs.OS)
+	opt.Log = cmp.Or(opt.Log, slog.Default())
 	if opt.Settings == nil {
 		opt.Settings = func() *Config { return &cfg }
 	}
@@ -147,7 +148,8 @@ func New(cfg Config, st Log, opt Options) (*Node, error) {
 		conns: map[*link]struct{}{}, seenSlaves: map[int64]bool{}, endAfterCrash: math.MaxInt64,
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())
-	n.acks.n, n.acks.list.TimeoutStatus = n, store.FlushSlaveTimeout
+	n.acks.n = n
+	n.acks.list.TimeoutStatus = store.FlushSlaveTimeout
 	n.links.Store(&[]*link{})
 	n.set.current.Store(&members{})
 	if err := n.open(&cfg); err != nil {
@@ -376,8 +378,11 @@ func (n *Node) BecomeMaster(epoch int32) error {
 // startSetLoop starts runSetLoop once the loop of the previous term has returned; that one may still be waiting
 // for the controller.
 func (n *Node) startSetLoop() {
-	before, stop, done := n.setDone, make(chan struct{}), make(chan struct{})
-	n.setStop, n.setDone = stop, done
+	before := n.setDone
+	stop := make(chan struct{})
+	done := make(chan struct{})
+	n.setStop = stop
+	n.setDone = done
 	go func() {
 		defer close(done)
 		if before != nil {

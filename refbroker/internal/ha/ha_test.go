@@ -9,7 +9,8 @@ import (
 
 func TestClassic(t *testing.T) {
 	t.Parallel()
-	master, slave := start(t, replicaOptions{}), start(t, replicaOptions{})
+	master := start(t, replicaOptions{})
+	slave := start(t, replicaOptions{})
 	if res := master.st.Append(message("T", 0, "early")); res.Status != store.ServiceNotAvailable {
 		t.Fatalf("a node without a role took a message: %v", res.Status)
 	}
@@ -27,7 +28,8 @@ func TestClassic(t *testing.T) {
 // TestEmptyClassicSlaveBeginsWithTheLastFile: as Java's does.
 func TestEmptyClassicSlaveBeginsWithTheLastFile(t *testing.T) {
 	t.Parallel()
-	master, slave := start(t, replicaOptions{}), start(t, replicaOptions{})
+	master := start(t, replicaOptions{})
+	slave := start(t, replicaOptions{})
 	master.lead(0)
 	master.put("m", 1000)
 	slave.follow(0, master)
@@ -58,7 +60,8 @@ func TestAwait(t *testing.T) {
 
 func TestAwaitSlave(t *testing.T) {
 	t.Parallel()
-	master, slave := start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 30_000 }}), start(t, replicaOptions{})
+	master := start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 30_000 }})
+	slave := start(t, replicaOptions{})
 	master.lead(0)
 	w := make(waiter, 300)
 	for range 100 {
@@ -82,7 +85,8 @@ func TestAwaitSlave(t *testing.T) {
 
 // TestReplicationAllocatesNothing: in steady state neither master nor slave allocates for a message.
 func TestReplicationAllocatesNothing(t *testing.T) {
-	master, slave := start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 60_000 }}), start(t, replicaOptions{})
+	master := start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 60_000 }})
+	slave := start(t, replicaOptions{})
 	master.lead(0)
 	slave.follow(0, master)
 	w := make(waiter, 1)
@@ -107,7 +111,8 @@ func TestCaughtUpAtFirstReport(t *testing.T) {
 	t.Parallel()
 	master := start(t, replicaOptions{})
 	master.lead(0)
-	l, before := &link{n: master.Node, opened: time.Now()}, time.Now()
+	l := &link{n: master.Node, opened: time.Now()}
+	before := time.Now()
 	l.recordAck(master.st.MaxPhysical())
 	master.put("m", 1)
 	if at := l.caughtUpAt(time.Now()); at.Before(before) {

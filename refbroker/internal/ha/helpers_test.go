@@ -29,7 +29,8 @@ func testStoreConfig(dir string) store.Config {
 	cfg.StorePathRootDir = dir
 	cfg.MappedFileSizeCommitLog = testFileSize
 	cfg.MappedFileSizeConsumeQueue = 20_000
-	cfg.MaxHashSlotNum, cfg.MaxIndexNum = 1000, 20_000
+	cfg.MaxHashSlotNum = 1000
+	cfg.MaxIndexNum = 20_000
 	return cfg
 }
 
@@ -172,7 +173,8 @@ func (r *replica) sameAs(master *replica) {
 		return r.st.MaxPhysical() == end && r.st.Stats().Dispatched == end && master.st.Stats().Dispatched == end
 	})
 	for at := r.st.MinPhysical(); at < r.st.MaxPhysical(); {
-		a, b := r.st.View(at, 1<<20), master.st.View(at, 1<<20)
+		a := r.st.View(at, 1<<20)
+		b := master.st.View(at, 1<<20)
 		if len(a.Bytes) == 0 || !bytes.Equal(a.Bytes, b.Bytes) {
 			r.t.Fatalf("the logs differ after %d", at)
 		}

@@ -119,7 +119,8 @@ func (o *oracle) sameAs(r *replica) {
 
 func TestJavaMasterClassic(t *testing.T) {
 	t.Parallel()
-	o, r := startJava(t, 0), start(t, replicaOptions{})
+	o := startJava(t, 0)
+	r := start(t, replicaOptions{})
 	o.want("true", "lead", 0)
 	if err := r.BecomeSlave(0, o.addr); err != nil {
 		t.Fatal(err)
@@ -133,7 +134,8 @@ func TestJavaMasterClassic(t *testing.T) {
 
 func TestJavaSlaveClassic(t *testing.T) {
 	t.Parallel()
-	o, r := startJava(t, 0), start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 30_000 }})
+	o := startJava(t, 0)
+	r := start(t, replicaOptions{cfg: func(c *Config) { c.SlaveTimeout = 30_000 }})
 	r.lead(0)
 	r.put("go", 100)
 	o.want("true", "follow", 0, r.addr)
@@ -150,7 +152,8 @@ func TestJavaSlaveClassic(t *testing.T) {
 func TestJavaAutoSwitch(t *testing.T) {
 	t.Parallel()
 	var c controller
-	o, r := startJava(t, 2), c.node(t, replicaOptions{id: 1, cfg: allAck})
+	o := startJava(t, 2)
+	r := c.node(t, replicaOptions{id: 1, cfg: allAck})
 
 	// Ours leads, then Java's, then ours again. Each old master still writes before it
 	// learns that it has been replaced.
@@ -197,11 +200,13 @@ func TestJavaAutoSwitch(t *testing.T) {
 // the other: alternately between two stores of ours and between two of Java's.
 func BenchmarkLagBesideJava(b *testing.B) {
 	const warm, count = 5000, 3000
-	javaMaster, javaSlave := startJava(b, 0), startJava(b, 0)
+	javaMaster := startJava(b, 0)
+	javaSlave := startJava(b, 0)
 	javaMaster.want("true", "lead", 0)
 	javaSlave.want("true", "follow", 0, javaMaster.addr)
 	javaMaster.call("lag", warm)
-	master, slave := benchReplica(b), benchReplica(b)
+	master := benchReplica(b)
+	slave := benchReplica(b)
 	master.lead(0)
 	slave.follow(0, master)
 	var ours, javas [2]float64 // median and 99th percentile, µs

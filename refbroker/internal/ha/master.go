@@ -205,7 +205,8 @@ const maxLogOffset = 1 << 56
 // chooseStart sets the offset from which to send the log, given the end of the slave's.
 func (l *link) chooseStart(end int64) error {
 	st := l.n.st
-	begin, masterEnd := st.MinPhysical(), st.MaxPhysical()
+	begin := st.MinPhysical()
+	masterEnd := st.MaxPhysical()
 	from := end
 	if end == 0 {
 		from = begin
@@ -244,7 +245,8 @@ func (l *link) recordAck(ack int64) {
 			l.markTime = now
 		}
 		l.caughtUp.Store(int64(l.markTime))
-		l.mark, l.markTime = end, now
+		l.mark = end
+		l.markTime = now
 	}
 	l.ack.Store(ack)
 	if l.n.opt.AutoSwitch {
@@ -338,7 +340,9 @@ func (l *link) write(at int64, b []byte) error {
 	if auto {
 		e, _ := l.n.epochs.at(at)
 		l.confirmed = l.n.ConfirmOffset()
-		f.epoch, f.epochStart, f.confirmed = e.Epoch, e.Start, l.confirmed
+		f.epoch = e.Epoch
+		f.epochStart = e.Start
+		f.confirmed = l.confirmed
 	}
 	now := time.Now()
 	l.setDeadline(now)
@@ -375,7 +379,8 @@ func (l *link) throttle(n int) int {
 	}
 	now := time.Now()
 	if now.Sub(l.window) >= time.Second {
-		l.window, l.inWindow = now, 0
+		l.window = now
+		l.inWindow = 0
 	}
 	left := cfg.MaxHaTransferByteInSecond - l.inWindow
 	if left <= 0 {
@@ -398,7 +403,8 @@ func (n *Node) ackedOffset(acks int) int64 {
 	}
 	acked := int64(-1)
 	for _, l := range links {
-		ack, replicas := l.ack.Load(), 1
+		ack := l.ack.Load()
+		replicas := 1
 		for _, other := range links {
 			if other.ack.Load() >= ack {
 				replicas++
@@ -414,7 +420,8 @@ func (n *Node) ackedOffset(acks int) int64 {
 // ackedByAll returns the offset up to which all members of the SyncStateSet have the
 // log, or -1 if one of them is not connected, or if they are fewer than minInSyncReplicas.
 func (n *Node) ackedByAll(links []*link) int64 {
-	covered, set := int64(math.MaxInt64), n.set.current.Load()
+	covered := int64(math.MaxInt64)
+	set := n.set.current.Load()
 	if len(set.ids) < n.cfg().MinInSyncReplicas {
 		return -1
 	}
@@ -459,7 +466,8 @@ func (a *ackWaiters) completeAcked() {
 	acks, covered := 0, int64(0)
 	a.list.Complete(store.PutOK, func(w *store.WaitEntry) bool {
 		if w.Acks != acks {
-			acks, covered = w.Acks, a.n.ackedOffset(w.Acks)
+			acks = w.Acks
+			covered = a.n.ackedOffset(w.Acks)
 		}
 		return w.End <= covered
 	})
@@ -545,13 +553,15 @@ func (r *reportReader) parse() (ack int64, found bool, err error) {
 	for r.to-r.from >= size && (r.begun || !found) {
 		b := r.buf[r.from:r.to]
 		if !r.l.n.opt.AutoSwitch {
-			ack, found = int64(be.Uint64(b)), true
+			ack = int64(be.Uint64(b))
+			found = true
 			r.from += size
 			continue
 		}
 		switch state := be.Uint32(b); {
 		case state == stateTransfer:
-			ack, found = int64(be.Uint64(b[4:])), true
+			ack = int64(be.Uint64(b[4:]))
+			found = true
 			r.from += size
 		case state == stateHandshake && len(b) < slaveHandshake:
 			return ack, found, nil

@@ -218,7 +218,8 @@ func (s *stream) handshake() error {
 	if w.epochs, err = decodeEpochs(body); err != nil {
 		return err
 	}
-	s.epochs, s.epoch = w.epochs, Epoch{Epoch: -1}
+	s.epochs = w.epochs
+	s.epoch = Epoch{Epoch: -1}
 	if err := s.conn.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
@@ -237,7 +238,9 @@ func handshakeError(err error) error {
 
 // truncateToMaster removes the part of this log that the master, described by w, does not have.
 func (n *Node) truncateToMaster(ctx context.Context, w *handshakeResponse) error {
-	last, begin, end := n.epochs.last(), n.st.MinPhysical(), n.st.MaxPhysical()
+	last := n.epochs.last()
+	begin := n.st.MinPhysical()
+	end := n.st.MaxPhysical()
 	if begin == end { // nothing to compare
 		return n.epochs.adopt(w.epochs, end)
 	}
@@ -321,7 +324,8 @@ func (s *stream) read() (int, error) {
 	now := time.Now()
 	hint := ""
 	if s.lastRead.IsZero() {
-		s.lastRead, hint = now, authenticationHint
+		s.lastRead = now
+		hint = authenticationHint
 	}
 	if s.deadline.Sub(now) < beat/2 { // setting it for each read would cost too much
 		s.deadline = now.Add(beat)
@@ -388,7 +392,9 @@ func (s *stream) processBuffer() error {
 		} else {
 			run = append(run, s.buf[p:p+k]...) // overwrites the headers in between
 		}
-		p, s.left, s.at = p+k, s.left-k, s.at+int64(k)
+		p = p + k
+		s.left = s.left - k
+		s.at = s.at + int64(k)
 	}
 	if err := s.write(run); err != nil {
 		return err
@@ -477,7 +483,8 @@ func errSlaveAhead(masters, end int64) error {
 // startComparison selects the range to compare in a log that spans begin to end. The range lies within one
 // file, because earlier ones may have expired on the master.
 func (s *stream) startComparison(begin, end int64) {
-	s.verifiedTo, s.compareEnd = end, end
+	s.verifiedTo = end
+	s.compareEnd = end
 	if begin < end {
 		size := s.f.n.st.LogFileSize()
 		s.verifiedTo = max(begin, end-compareBytes, (end-1)/size*size, 1) // a master reads 0 as an empty log
@@ -504,7 +511,8 @@ func (s *stream) compare(at int64, piece []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		s.verifiedTo, rest = s.verifiedTo+int64(k), rest[k:]
+		s.verifiedTo = s.verifiedTo + int64(k)
+		rest = rest[k:]
 	}
 	if s.verifiedTo < s.compareEnd {
 		return n, nil

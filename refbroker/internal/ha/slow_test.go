@@ -20,7 +20,8 @@ func TestDisconnectAnywhere(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
 			var c controller
-			master, slave := c.node(t, replicaOptions{id: row.id}), c.node(t, replicaOptions{id: 2 * row.id})
+			master := c.node(t, replicaOptions{id: row.id})
+			slave := c.node(t, replicaOptions{id: 2 * row.id})
 			if row.id == 0 {
 				master.lead(0)
 			} else {
@@ -55,8 +56,13 @@ func TestDisconnectAnywhere(t *testing.T) {
 // that sends heartbeats.
 func TestSilentPeers(t *testing.T) {
 	t.Parallel()
-	quick := func(c *Config) { c.HaSendHeartbeatInterval, c.HaHousekeepingInterval = 100, 8000 } // a busy machine may say nothing for seconds
-	master, slave, lonely := start(t, replicaOptions{cfg: quick}), start(t, replicaOptions{cfg: quick}), start(t, replicaOptions{cfg: quick})
+	quick := func(c *Config) {
+		c.HaSendHeartbeatInterval = 100
+		c.HaHousekeepingInterval = 8000
+	} // a busy machine may say nothing for seconds
+	master := start(t, replicaOptions{cfg: quick})
+	slave := start(t, replicaOptions{cfg: quick})
+	lonely := start(t, replicaOptions{cfg: quick})
 	master.lead(0)
 	master.put("m", 10)
 	slave.follow(0, master)

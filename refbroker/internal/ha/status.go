@@ -39,7 +39,8 @@ type ClientStatus struct {
 // Status returns what mqadmin haStatus shows about the node.
 func (n *Node) Status() Status {
 	s := Status{Master: n.isMaster.Load(), Connections: []SlaveStatus{}}
-	now, end := time.Now(), n.st.MaxPhysical()
+	now := time.Now()
+	end := n.st.MaxPhysical()
 	if f := n.currentFollower(); f != nil {
 		s.Client = ClientStatus{
 			Master: f.master(), BytesPerSecond: f.received.perSecond(now), End: end,
@@ -83,7 +84,8 @@ func (n *Node) countInSync() int {
 	if n.opt.AutoSwitch {
 		return max(len(n.set.current.Load().ids)-1, 0)
 	}
-	count, end := 0, n.st.MaxPhysical()
+	count := 0
+	end := n.st.MaxPhysical()
 	for _, l := range *n.links.Load() {
 		if n.isInSync(l, end) {
 			count++

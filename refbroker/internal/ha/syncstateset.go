@@ -206,7 +206,8 @@ func (n *Node) onSlaveReport(l *link) {
 // wantedSet returns the desired SyncStateSet, or nil if no request is needed. While a request is undecided it
 // may return the current set, which makes the controller decide both.
 func (n *Node) wantedSet(began time.Time) []int64 {
-	now, self := time.Now(), n.id.Load()
+	now := time.Now()
+	self := n.id.Load()
 	ids := n.set.current.Load().ids
 	want := make([]int64, 0, len(ids)+1)
 	for _, id := range ids {

@@ -72,7 +72,8 @@ const (
 // addHole records the part of the log from the end of the scan to an offset as a hole.
 func (v *verifier) addHole(to int64, kind holeKind) {
 	if to > v.scanned {
-		v.holes, v.scanned = append(v.holes, hole{v.scanned, to, kind}), to
+		v.holes = append(v.holes, hole{v.scanned, to, kind})
+		v.scanned = to
 	}
 }
 

@@ -58,8 +58,13 @@ func newGoStore(t *testing.T) *goStore {
 // run opens the store, calls f and closes it.
 func (g *goStore) run(f func(*store.Store)) {
 	cfg := store.DefaultConfig()
-	cfg.StorePathRootDir, cfg.MappedFileSizeCommitLog, cfg.MappedFileSizeConsumeQueue = g.StorePathRootDir, logFileSize, 400
-	cfg.MaxHashSlotNum, cfg.MaxIndexNum, cfg.MaxMessageSize, cfg.EnabledAppendPropCRC = 100, 1000, 1024, true
+	cfg.StorePathRootDir = g.StorePathRootDir
+	cfg.MappedFileSizeCommitLog = logFileSize
+	cfg.MappedFileSizeConsumeQueue = 400
+	cfg.MaxHashSlotNum = 100
+	cfg.MaxIndexNum = 1000
+	cfg.MaxMessageSize = 1024
+	cfg.EnabledAppendPropCRC = true
 	s, err := store.Open(cfg, store.Options{Log: slog.New(slog.DiscardHandler), Host: netip.MustParseAddrPort("127.0.0.1:10911"), Replicated: true})
 	must(g.t, err)
 	must(g.t, s.Start())

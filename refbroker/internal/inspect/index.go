@@ -75,9 +75,12 @@ func (f *Directory) openIndex(path string) (*IndexFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	x.BeginTime, x.EndTime = int64(be.Uint64(b)), int64(be.Uint64(b[8:]))
-	x.BeginPhys, x.EndPhys = int64(be.Uint64(b[16:])), int64(be.Uint64(b[24:]))
-	x.SlotCount, x.Count = int32(be.Uint32(b[32:])), int32(be.Uint32(b[36:]))
+	x.BeginTime = int64(be.Uint64(b))
+	x.EndTime = int64(be.Uint64(b[8:]))
+	x.BeginPhys = int64(be.Uint64(b[16:]))
+	x.EndPhys = int64(be.Uint64(b[24:]))
+	x.SlotCount = int32(be.Uint32(b[32:]))
+	x.Count = int32(be.Uint32(b[36:]))
 	return x, nil
 }
 
@@ -131,7 +134,8 @@ func (v *verifier) loadIndexFile(x *IndexFile, last bool) error {
 			x.Count, x.BeginTime, x.EndTime, x.BeginPhys, x.EndPhys)
 	default:
 		v.index.files = append(v.index.files, x)
-		v.index.begin, v.index.end = v.index.files[0].BeginPhys, x.EndPhys
+		v.index.begin = v.index.files[0].BeginPhys
+		v.index.end = x.EndPhys
 		return v.checkChains(x, last)
 	}
 	return nil
@@ -224,7 +228,8 @@ func (v *verifier) checkIndexed(rec *Record, p *properties) error {
 // because Java's recovery can index a file's last record twice.
 func (v *verifier) expectKey(rec *Record, key string) {
 	x := v.index
-	hash, before := keyHash(rec.Topic, key), len(x.entryHashes)
+	hash := keyHash(rec.Topic, key)
+	before := len(x.entryHashes)
 	x.entryHashes = slices.DeleteFunc(x.entryHashes, func(h int32) bool { return h == hash })
 	if len(x.entryHashes) < before || x.matched[hash] {
 		x.matched[hash] = true
@@ -249,7 +254,8 @@ func (v *verifier) collectEntries(rec *Record) error {
 			if x.file == len(x.files)-1 {
 				return nil
 			}
-			x.file, x.next = x.file+1, 1
+			x.file = x.file + 1
+			x.next = 1
 			continue
 		}
 		e, err := file.entry(x.next)

@@ -95,7 +95,8 @@ func Open(cfg Settings) (*Directory, error) {
 			"or the broker's config file with -c", ErrNoStore, f.Root, dirs[0])
 	}
 	c, _ := f.Checkpoint() // Verify reports the error
-	f.logDirs, f.offsets = dirs, c.Offsets
+	f.logDirs = dirs
+	f.offsets = c.Offsets
 	if f.log, err = openSequence(dirs...); err != nil {
 		return nil, err
 	}

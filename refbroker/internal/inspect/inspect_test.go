@@ -58,7 +58,8 @@ func TestJavaStoresAreSound(t *testing.T) {
 func TestStoreOfJava55IsSound(t *testing.T) {
 	t.Parallel()
 	cfg := javaStore(t, "java-5.5.0")
-	cfg.MaxHashSlotNum, cfg.MaxIndexNum = 1000, 4000
+	cfg.MaxHashSlotNum = 1000
+	cfg.MaxIndexNum = 4000
 	if r := verify(t, cfg); !r.Sound || r.Warnings > 0 || r.Records != 34 || r.Keys != 38 {
 		t.Errorf("%d records, %d keys: %+v", r.Records, r.Keys, r.Findings)
 	}
@@ -96,7 +97,10 @@ func compacted(t *testing.T, dir string, at byte) {
 	record := protocol.AppendMessage(nil, &protocol.Message{Topic: "C", Body: []byte("b"), Properties: "KEYS\x01k\x02", BornHost: host, StoreHost: host})
 	protocol.PatchMessage(record, 7, 0, 1)
 	unit := make([]byte, 92)
-	unit[7], unit[11], unit[35], unit[37] = at, byte(len(record)), 7, 1
+	unit[7] = at
+	unit[11] = byte(len(record))
+	unit[35] = 7
+	unit[37] = 1
 	write(t, dir, "compaction/compactionLog/C/0/00000000000000000000", string(append(record, make([]byte, 100)...)))
 	write(t, dir, "compaction/compactionCq/C/0/00000000000000000000", string(unit))
 }
@@ -255,7 +259,8 @@ func TestRecordsAfterMissingFile(t *testing.T) {
 // a queue with units for those from one on.
 func storeOf(t *testing.T, kind string, first int, offsets ...int64) Settings {
 	t.Helper()
-	dir, host := t.TempDir(), netip.MustParseAddrPort("127.0.0.1:10911")
+	dir := t.TempDir()
+	host := netip.MustParseAddrPort("127.0.0.1:10911")
 	var log, units []byte
 	for i, offset := range offsets {
 		record := protocol.AppendMessage(nil, &protocol.Message{Topic: "B", Body: []byte("body"), BornHost: host, StoreHost: host})
@@ -263,7 +268,8 @@ func storeOf(t *testing.T, kind string, first int, offsets ...int64) Settings {
 		unit := make([]byte, plainUnit)
 		if kind == batchQueues {
 			unit = make([]byte, batchUnit)
-			unit[35], unit[37] = byte(offset), 1
+			unit[35] = byte(offset)
+			unit[37] = 1
 		}
 		binary.BigEndian.PutUint64(unit, uint64(len(log)))
 		unit[11] = byte(len(record))

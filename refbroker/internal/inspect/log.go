@@ -47,7 +47,8 @@ func (r *reader) peek(at int64, want int) ([]byte, error) {
 	if cap(r.buf) < n {
 		r.buf = make([]byte, n)
 	}
-	r.buf, r.at = r.buf[:n], at
+	r.buf = r.buf[:n]
+	r.at = at
 	k, err := r.readAt(r.buf, at)
 	clear(r.buf[k:])
 	if err != nil {
@@ -85,7 +86,8 @@ func (r *reader) record(at int64, rec *Record) (blank bool, err error) {
 	if hasLostEnd(rec.Properties, after) {
 		return false, fmt.Errorf("%w: the end of its properties is overwritten", protocol.ErrBadRecord)
 	}
-	rec.At, rec.Bytes = at, b
+	rec.At = at
+	rec.Bytes = b
 	return false, rec.check()
 }
 

@@ -102,7 +102,8 @@ func (v *verifier) checkConfigs() error {
 		if !exists(path) && !exists(path+".bak") {
 			continue
 		}
-		main, bak := checkJSON(path), checkJSON(path+".bak")
+		main := checkJSON(path)
+		bak := checkJSON(path + ".bak")
 		switch {
 		case main == nil:
 		case bak == nil:

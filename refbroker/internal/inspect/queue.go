@@ -154,7 +154,8 @@ func (q *queueFiles) fill(at int64) error {
 	if want := int(windowUnits * q.unit); cap(q.buf) < want {
 		q.buf = make([]byte, want)
 	}
-	q.buf, q.at = q.buf[:cap(q.buf)], at
+	q.buf = q.buf[:cap(q.buf)]
+	q.at = at
 	k, err := q.seq.read(q.buf, at)
 	q.buf = q.buf[:int64(k)/q.unit*q.unit]
 	return err
@@ -164,7 +165,9 @@ func (q *queueFiles) fill(at int64) error {
 func decodeUnit(b []byte, n int64, batch bool) Unit {
 	u := Unit{Offset: n, Phys: int64(be.Uint64(b)), Size: int32(be.Uint32(b[8:])), Tags: int64(be.Uint64(b[12:]))}
 	if batch {
-		u.StoreTime, u.Offset, u.Count = int64(be.Uint64(b[20:])), int64(be.Uint64(b[28:])), int16(be.Uint16(b[36:]))
+		u.StoreTime = int64(be.Uint64(b[20:]))
+		u.Offset = int64(be.Uint64(b[28:]))
+		u.Count = int16(be.Uint16(b[36:]))
 	}
 	return u
 }
@@ -193,7 +196,9 @@ type queueCheck struct {
 
 func (v *verifier) loadQueues() error {
 	v.queues = map[queueKey]*queueCheck{}
-	v.orphans, v.lost, v.topics = map[string]int64{}, map[queueKey]int64{}, map[string]int64{}
+	v.orphans = map[string]int64{}
+	v.lost = map[queueKey]int64{}
+	v.topics = map[string]int64{}
 	return v.f.eachQueue(func(files *queueFiles) error {
 		if v.queues[files.queueKey] != nil {
 			v.addFinding(Error, files.dir, -1, "topic %s has a directory under both %s and %s, which no broker can open; "+
@@ -212,10 +217,12 @@ func (v *verifier) loadQueues() error {
 func (v *verifier) scanUnits(q *queueCheck) error {
 	n, _ := q.bounds()
 	before := Unit{Phys: -1, Offset: -1}
-	q.begin, q.cursor = n, n
+	q.begin = n
+	q.cursor = n
 	n, err := q.eachUnit(n, func(n int64, u Unit) error {
 		if u.blank() {
-			q.begin, q.cursor = n+1, n+1
+			q.begin = n + 1
+			q.cursor = n + 1
 			return nil
 		}
 		if u.Phys < v.begin {
@@ -335,7 +342,8 @@ func (v *verifier) countMissingUnit(q *queueCheck, offset int64) {
 	if next := max(q.next, q.last); !q.batch() && offset > next && next > 0 && v.logIsDamaged() {
 		v.addAffected(q, next, offset-next, true)
 	}
-	q.missing, q.next = q.missing+1, offset+1
+	q.missing = q.missing + 1
+	q.next = offset + 1
 }
 
 // unitNumber returns the number of a record's unit. In a batch queue, that is the next unit that points to the
@@ -426,7 +434,8 @@ func (q *queueFiles) extUnit(address int64) (*Ext, error) {
 	if k, err := q.ext.read(head, at); err != nil || k < len(head) {
 		return nil, err
 	}
-	size, bits := int(int16(be.Uint16(head))), int(int16(be.Uint16(head[18:])))
+	size := int(int16(be.Uint16(head)))
+	bits := int(int16(be.Uint16(head[18:])))
 	if size < 20 || bits < 0 || size != 20+bits {
 		return nil, nil
 	}

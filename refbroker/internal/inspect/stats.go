@@ -58,7 +58,8 @@ type GroupStats struct {
 // Stats computes the store's statistics. It reads every consume queue.
 func (f *Directory) Stats() (*Stats, error) {
 	s := &Stats{Dir: f.Root, Running: f.Running, Crashed: f.Crashed, Begin: f.log.first(), LogFiles: len(f.log.files)}
-	topics, ends := map[string]*TopicStats{}, map[queueKey]int64{}
+	topics := map[string]*TopicStats{}
+	ends := map[queueKey]int64{}
 	err := f.eachQueue(func(q *queueFiles) error {
 		if topics[q.topic] == nil {
 			topics[q.topic] = &TopicStats{Topic: q.topic, Kind: q.kind}

@@ -101,7 +101,8 @@ func (v *verifier) checkWheel(first, end int64) error {
 	}
 	for at := 0; at < len(b); at += wheelSlot {
 		s := b[at : at+wheelSlot]
-		last, n := int64(be.Uint64(s[16:])), int32(be.Uint32(s[24:]))
+		last := int64(be.Uint64(s[16:]))
+		n := int32(be.Uint32(s[24:]))
 		if n > 0 && last >= end && last >= first {
 			v.addFinding(v.crashLevel(), path, int64(at), "slot links to byte %d of the timer log, which ends at %d", last, end)
 		}

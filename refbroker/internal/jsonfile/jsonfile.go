@@ -46,7 +46,8 @@ func Load[T any](fsys vfs.FS, log *slog.Logger, path string, apply func(*T)) err
 // The error matches vfs.ErrRepairable if a needed .bak cannot be decoded, or if a damaged file has
 // no .bak (Java would start without its content).
 func LoadBytes(fsys vfs.FS, log *slog.Logger, path string, decode func([]byte) error) error {
-	file, bak := readVersion(fsys, path), readVersion(fsys, path+".bak")
+	file := readVersion(fsys, path)
+	bak := readVersion(fsys, path+".bak")
 	switch {
 	case file.decode(decode):
 		return heal(fsys, log, addChecksum(file.content), bak, file)

@@ -99,7 +99,8 @@ func TestSaveBytesKeepsBackup(t *testing.T) {
 // content must be durable before the rename.
 func TestSaveBytesSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
-	disk, path := vfstest.NewDisk(1, 0), "/config/topics.json"
+	disk := vfstest.NewDisk(1, 0)
+	path := "/config/topics.json"
 	must(t, vfs.MakeDirs(disk, "/config"))
 	for _, content := range []string{"one", "two"} {
 		must(t, SaveBytes(disk, path, []byte(content)))
@@ -191,7 +192,8 @@ func TestDamageAfterInterruptedFirstSave(t *testing.T) {
 	for steps, saved := 0, false; !saved; steps++ {
 		for seed := range uint64(20) {
 			for _, victim := range []string{path, path + ".bak", path + ".tmp"} {
-				disk, left := vfstest.NewDisk(seed, 0), steps
+				disk := vfstest.NewDisk(seed, 0)
+				left := steps
 				saved = SaveBytes(vfstest.Inject(disk, func(vfstest.Op, string) error {
 					left--
 					if left < 0 {

@@ -14,7 +14,10 @@ import (
 // its place. Both times the slave is told which broker has the lowest id.
 func TestActingMaster(t *testing.T) {
 	t.Parallel()
-	g := start(t, func(c *Config) { c.SupportActingMaster, c.NotifyMinBrokerIDChanged = true, true })
+	g := start(t, func(c *Config) {
+		c.SupportActingMaster = true
+		c.NotifyMinBrokerIDChanged = true
+	})
 	told := make(chan string, 4)
 	server := remoting.NewServer(remoting.ServerOptions{})
 	server.Handle(protocol.CodeNotifyMinBrokerIDChange, func(r *remoting.Request) {
@@ -38,7 +41,8 @@ func TestActingMaster(t *testing.T) {
 	})
 
 	acting := []string{"enableActingMaster=true"}
-	master, slave := brokerA, broker{cluster: "C", name: "a", addr: at.String(), id: 1, extra: acting}
+	master := brokerA
+	slave := broker{cluster: "C", name: "a", addr: at.String(), id: 1, extra: acting}
 	master.extra = acting
 	hear := func(want string) {
 		t.Helper()

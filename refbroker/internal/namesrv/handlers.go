@@ -107,7 +107,8 @@ func (n *NameServer) registerBroker(r *remoting.Request, h *protocol.RegisterBro
 	if err != nil {
 		return systemError(err)
 	}
-	reg.topics, reg.filters = body.TopicConfigs, body.FilterServerList
+	reg.topics = body.TopicConfigs
+	reg.filters = body.FilterServerList
 	master, change, err := n.table.register(&reg)
 	if err != nil {
 		return systemError(err)
@@ -191,7 +192,9 @@ func (n *NameServer) putKV(r *remoting.Request, h *protocol.KVConfigRequestHeade
 	if !h.Value.Set {
 		return fail(protocol.RespSystemError, "value is null")
 	}
-	namespace, key, value := h.Namespace.Value, h.Key.Value, h.Value.Value
+	namespace := h.Namespace.Value
+	key := h.Key.Value
+	value := h.Value.Value
 	if err := n.kv.put(namespace, key, value); err != nil {
 		return systemError(err)
 	}
@@ -200,7 +203,8 @@ func (n *NameServer) putKV(r *remoting.Request, h *protocol.KVConfigRequestHeade
 }
 
 func (n *NameServer) getKV(_ *remoting.Request, h *protocol.KVConfigRequestHeader) *protocol.Command {
-	namespace, key := h.Namespace.Or("null"), h.Key.Or("null")
+	namespace := h.Namespace.Or("null")
+	key := h.Key.Or("null")
 	value, ok := n.kv.get(namespace, key)
 	if !ok {
 		return fail(protocol.RespQueryNotFound, "No config item, Namespace: "+namespace+" Key: "+key)

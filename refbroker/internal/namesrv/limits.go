@@ -59,7 +59,8 @@ func (t *routeTable) reserve(growth int) error {
 		return nil
 	}
 	if now := t.now(); t.size+growth > maxRouteBytes && now.Sub(t.measured) >= time.Second {
-		t.size, t.measured = t.measure(), now
+		t.size = t.measure()
+		t.measured = now
 	}
 	if t.size+growth > maxRouteBytes {
 		return errRouteLimit

@@ -34,7 +34,8 @@ func testConfig(t *testing.T) Config {
 	dir := t.TempDir()
 	cfg.KVConfigPath = filepath.Join(dir, "kvConfig.json")
 	cfg.ConfigStorePath = filepath.Join(dir, "namesrv.properties")
-	cfg.BindAddress, cfg.ListenPort = "127.0.0.1", 0
+	cfg.BindAddress = "127.0.0.1"
+	cfg.ListenPort = 0
 	return cfg
 }
 
@@ -117,7 +118,10 @@ func (b broker) table() protocol.TopicConfigTable {
 		name, rest, _ := strings.Cut(topic, ":")
 		fmt.Sscanf(rest, "%d:%d", &perm, &flag)
 		c := protocol.NewTopicConfig(name)
-		c.ReadQueueNums, c.WriteQueueNums, c.Perm, c.TopicSysFlag = 4, 4, perm, flag
+		c.ReadQueueNums = 4
+		c.WriteQueueNums = 4
+		c.Perm = perm
+		c.TopicSysFlag = flag
 		t.TopicConfigTable[name] = c
 	}
 	return t
@@ -159,7 +163,8 @@ func TestRouteDialects(t *testing.T) {
 	t.Parallel()
 	g := start(t, nil)
 	uml := brokerA
-	uml.name, uml.topics = "ä😀", []string{"T:6", "U:6"}
+	uml.name = "ä😀"
+	uml.topics = []string{"T:6", "U:6"}
 	g.mustRegister(uml)
 	bare := `{"brokerDatas":[{"brokerAddrs":{0:"10.0.0.1:10911"},"brokerName":"ä😀","cluster":"C","enableActingMaster":false}],` +
 		`"filterServerTable":{},"queueDatas":[{"brokerName":"ä😀","perm":6,"readQueueNums":4,"topicSysFlag":0,"writeQueueNums":4}]}`
@@ -327,7 +332,10 @@ func TestRegistrationRules(t *testing.T) {
 		perms map[string]string
 	}{
 		{"one topic before the first registration", []broker{with(brokerA, func(b *broker) { b.topics = b.topics[:1] })}, 1, "{}", map[string]string{"T": "code 17"}},
-		{"one topic after it", []broker{brokerA, with(brokerA, func(b *broker) { b.topics, b.counter = []string{"N:6"}, 2 })}, 0,
+		{"one topic after it", []broker{brokerA, with(brokerA, func(b *broker) {
+			b.topics = []string{"N:6"}
+			b.counter = 2
+		})}, 0,
 			`{0:"10.0.0.1:10911"}`, map[string]string{"N": "a:6", "T": "a:6"}},
 		{"no topic at all", []broker{with(brokerA, func(b *broker) { b.topics = nil })}, 0, `{0:"10.0.0.1:10911"}`, nil},
 		{"a slave's topics do not count", []broker{brokerA, slave}, 0, `{0:"10.0.0.1:10911",1:"10.0.0.9:10911"}`, map[string]string{"W": "code 17"}},
@@ -335,13 +343,19 @@ func TestRegistrationRules(t *testing.T) {
 			`{1:"10.0.0.9:10911"}`, map[string]string{"W": "a:6"}},
 		{"which may not be written to if it acts", []broker{with(slave, func(b *broker) { b.extra = []string{"enableActingMaster=true"} })}, 0,
 			`{1:"10.0.0.9:10911"}`, map[string]string{"W": "a:4"}},
-		{"a slave becomes master", []broker{brokerA, slave, with(slave, func(b *broker) { b.id, b.counter = 0, 2 })}, 0,
+		{"a slave becomes master", []broker{brokerA, slave, with(slave, func(b *broker) {
+			b.id = 0
+			b.counter = 2
+		})}, 0,
 			`{0:"10.0.0.9:10911"}`, map[string]string{"W": "a:6"}},
 		{"unchanged data version", []broker{brokerA, with(brokerA, func(b *broker) { b.topics = []string{"T:4", "U:4"} })}, 0,
 			`{0:"10.0.0.1:10911"}`, map[string]string{"T": "a:6"}},
 		{"unchanged version, new topic", []broker{brokerA, with(brokerA, func(b *broker) { b.topics = []string{"T:4", "N:4"} })}, 0,
 			`{0:"10.0.0.1:10911"}`, map[string]string{"T": "a:6", "N": "a:4"}},
-		{"missing topics stay", []broker{brokerA, with(brokerA, func(b *broker) { b.topics, b.counter = []string{"T:4", "N:4"}, 2 })}, 0,
+		{"missing topics stay", []broker{brokerA, with(brokerA, func(b *broker) {
+			b.topics = []string{"T:4", "N:4"}
+			b.counter = 2
+		})}, 0,
 			`{0:"10.0.0.1:10911"}`, map[string]string{"T": "a:4", "U": "a:6"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -410,7 +424,8 @@ func TestDeleteTopicWithRegistration(t *testing.T) {
 	g := start(t, func(c *Config) { c.DeleteTopicWithBroker = true })
 	g.mustRegister(brokerA, brokerB)
 	changed := brokerA
-	changed.topics, changed.counter = []string{"U:6", "N:6"}, 2
+	changed.topics = []string{"U:6", "N:6"}
+	changed.counter = 2
 	g.mustRegister(changed)
 	for topic, want := range map[string]string{"T": "b:6", "U": "a:6", "N": "a:6", "a": "code 17"} {
 		if got := g.perms(topic); got != want {

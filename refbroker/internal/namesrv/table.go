@@ -356,7 +356,8 @@ func (t *routeTable) group(r *registration) (*protocol.BrokerData, bool) {
 		g = &protocol.BrokerData{Cluster: r.key.cluster, BrokerName: r.name, BrokerAddrs: map[int64]string{}}
 		t.groups[r.name] = g
 	}
-	g.EnableActingMaster, g.ZoneName = r.acting, r.zone
+	g.EnableActingMaster = r.acting
+	g.ZoneName = r.zone
 	return g, !known
 }
 

@@ -306,11 +306,13 @@ func (p *Proxy) rejectUnauthorizedOffset(ctx context.Context, r *remoting.Reques
 	case protocol.CodeConsumerSendMsgBack:
 		var h protocol.ConsumerSendMsgBackRequestHeader
 		_ = h.Decode(r.Fields) // the broker rejects a malformed header
-		phys, permission = h.Offset, func(m *protocol.Message) auth.Permission { return auth.ReadMessage(m, h.Group) }
+		phys = h.Offset
+		permission = func(m *protocol.Message) auth.Permission { return auth.ReadMessage(m, h.Group) }
 	case protocol.CodeEndTransaction:
 		var h protocol.EndTransactionRequestHeader
 		_ = h.Decode(r.Fields) // likewise
-		phys, permission = h.CommitLogOffset, auth.EndTransaction
+		phys = h.CommitLogOffset
+		permission = auth.EndTransaction
 	default:
 		return false
 	}

@@ -21,7 +21,8 @@ import (
 func startGuarded(t *testing.T, f *fake) *Proxy {
 	t.Helper()
 	return startProxy(t, f.addr, func(c *Config) {
-		c.Access.Authentication, c.Access.Authorization = true, true
+		c.Access.Authentication = true
+		c.Access.Authorization = true
 		c.Access.InnerClient = `{"accessKey":"node","secretKey":"node-secret"}`
 	})
 }
@@ -122,10 +123,13 @@ func (f *fake) serveUsers(known, failing string) {
 // A broker that was down or joined later lacks users. The ACL comes from the broker that knows the user.
 func TestUserOfBrokers(t *testing.T) {
 	t.Parallel()
-	first, second := startFake(t), startFake(t)
+	first := startFake(t)
+	second := startFake(t)
 	first.second = second.addr
 	p := startProxy(t, first.addr, func(c *Config) {
-		c.ClusterName, c.Access.Authentication, c.Access.InnerClient = "wide", true, `{"accessKey":"node","secretKey":"node-secret"}`
+		c.ClusterName = "wide"
+		c.Access.Authentication = true
+		c.Access.InnerClient = `{"accessKey":"node","secretKey":"node-secret"}`
 	})
 	long := strings.Repeat("x", maxUserName+1)
 	go first.serveUsers("", "bob trent victor")

@@ -64,7 +64,9 @@ func (p *Proxy) changeInvisible(ctx context.Context, h *receiptHandle, topic, gr
 	err = changed.Decode(resp.Fields)
 	next := *h
 	next.StartOffset = h.QueueOffset
-	next.PopTime, next.InvisibleTime, next.ReviveQueueID = changed.PopTime, changed.InvisibleTime, changed.ReviveQueueID
+	next.PopTime = changed.PopTime
+	next.InvisibleTime = changed.InvisibleTime
+	next.ReviveQueueID = changed.ReviveQueueID
 	return next, err
 }
 
@@ -108,7 +110,8 @@ func (p *Proxy) ackEntry(ctx context.Context, c *caller, r *v2.AckMessageRequest
 	if err := checkNoLiteTopic(e.GetLiteTopic()); err != nil {
 		return err
 	}
-	topic, group := r.GetTopic().GetName(), r.GetGroup().GetName()
+	topic := r.GetTopic().GetName()
+	group := r.GetGroup().GetName()
 	return p.withReceipt(c.id, group, topic, e.GetReceiptHandle(), func(h *receiptHandle) error { return p.ack(ctx, h, topic, group) })
 }
 
@@ -149,7 +152,8 @@ func (p *Proxy) changeInvisibleDuration(ctx context.Context, r *v2.ChangeInvisib
 	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup()), checkNoLiteTopic(r.GetLiteTopic()), p.checkInvisible(wait, 0)); err != nil {
 		return receiptHandle{}, err
 	}
-	topic, group := r.GetTopic().GetName(), r.GetGroup().GetName()
+	topic := r.GetTopic().GetName()
+	group := r.GetGroup().GetName()
 	var next receiptHandle
 	err = p.withReceipt(c.id, group, topic, r.GetReceiptHandle(), func(h *receiptHandle) (err error) {
 		next, err = p.changeInvisible(ctx, h, topic, group, wait, r.GetSuspend())
@@ -176,7 +180,8 @@ func (p *Proxy) ForwardMessageToDeadLetterQueue(
 ) (*v2.ForwardMessageToDeadLetterQueueResponse, error) {
 	c, err := callerOf(ctx)
 	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup()), checkNoLiteTopic(r.GetLiteTopic())); err == nil {
-		topic, group := r.GetTopic().GetName(), r.GetGroup().GetName()
+		topic := r.GetTopic().GetName()
+		group := r.GetGroup().GetName()
 		err = p.withReceipt(c.id, group, topic, r.GetReceiptHandle(), func(h *receiptHandle) error {
 			if err := p.authorizeDeadLetter(ctx, r, h); err != nil {
 				return err

@@ -29,7 +29,8 @@ func (b *ackBatch) add(entry int, h protocol.PopInfo, topic, group string) {
 	h.QueueOffset = 0
 	at, ok := b.pops[h]
 	if !ok {
-		at, b.pops[h] = len(b.Acks), len(b.Acks)
+		at = len(b.Acks)
+		b.pops[h] = len(b.Acks)
 		b.Acks = append(b.Acks, protocol.BatchAck{
 			ConsumerGroup: group, Topic: topic, Retry: strconv.Itoa(int(h.Retry)), StartOffset: h.StartOffset, QueueID: h.QueueID,
 			ReviveQueueID: h.ReviveQueueID, PopTime: h.PopTime, InvisibleTime: h.InvisibleTime,
@@ -81,7 +82,8 @@ func (p *Proxy) planAcks(c *caller, r *v2.AckMessageRequest) (batches []*ackBatc
 	if len(r.GetEntries()) == 1 {
 		return nil, []int{0}
 	}
-	topic, group := r.GetTopic().GetName(), r.GetGroup().GetName()
+	topic := r.GetTopic().GetName()
+	group := r.GetGroup().GetName()
 	open := map[string]*ackBatch{} // by broker
 	for i, e := range r.GetEntries() {
 		h, err := parseHandle(e.GetReceiptHandle())
@@ -93,7 +95,8 @@ func (p *Proxy) planAcks(c *caller, r *v2.AckMessageRequest) (batches []*ackBatc
 		b := open[h.BrokerName]
 		if b == nil || len(b.entries) == maxAckBatch {
 			b = &ackBatch{BatchAckBody: protocol.BatchAckBody{BrokerName: h.BrokerName}, pops: map[protocol.PopInfo]int{}}
-			open[h.BrokerName], batches = b, append(batches, b)
+			open[h.BrokerName] = b
+			batches = append(batches, b)
 		}
 		b.add(i, h.PopInfo, topic, group)
 	}

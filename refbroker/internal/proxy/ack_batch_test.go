@@ -21,7 +21,8 @@ func TestAcksAreBatched(t *testing.T) {
 		}).String()
 	}
 	ack := func(handles ...string) (wantCodes func(...v2.Code)) {
-		r, responses := &v2.AckMessageRequest{Topic: named("T"), Group: named("g")}, make(chan *v2.AckMessageResponse, 1)
+		r := &v2.AckMessageRequest{Topic: named("T"), Group: named("g")}
+		responses := make(chan *v2.AckMessageResponse, 1)
 		for _, h := range handles {
 			r.Entries = append(r.Entries, &v2.AckMessageEntry{ReceiptHandle: h})
 		}

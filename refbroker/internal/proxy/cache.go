@@ -89,7 +89,8 @@ func (c *cache[V]) entry(name string, now time.Time) *cacheEntry[V] {
 	if e == nil {
 		e, name = &cacheEntry[V]{}, strings.Clone(name) // so that the name does not keep its frame in memory
 		if c.valueless == nil {
-			c.entries, c.valueless = map[string]*cacheEntry[V]{}, map[string]*cacheEntry[V]{}
+			c.entries = map[string]*cacheEntry[V]{}
+			c.valueless = map[string]*cacheEntry[V]{}
 		}
 		c.valueless[name] = e
 	}
@@ -146,7 +147,8 @@ func (c *cache[V]) finishLoad(name string, e *cacheEntry[V], started time.Time, 
 			c.evict(time.Now())
 			c.entries[name] = e
 		}
-		e.value, e.fetched = value, started
+		e.value = value
+		e.fetched = started
 	case first:
 		e.err = err
 		c.dropValueless(name, err)

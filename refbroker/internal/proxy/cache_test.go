@@ -15,7 +15,8 @@ import (
 func TestCache(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		started, failure := 0, error(nil)
+		started := 0
+		failure := error(nil)
 		c := cache[int]{
 			fetch: func(context.Context, string) (int, error) {
 				started++
@@ -111,7 +112,8 @@ func TestNoFrameIsKept(t *testing.T) {
 func TestStrictCache(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		started, failure := 0, error(nil)
+		started := 0
+		failure := error(nil)
 		c := cache[int]{
 			fetch: func(_ context.Context, name string) (int, error) {
 				started++

@@ -53,7 +53,8 @@ type client struct {
 // there are already maxClients. The caller holds c.mu.
 func (c *clients) getOrAdd(id string) *client {
 	if c.byID == nil {
-		c.byID, c.producers = map[string]*client{}, map[string]map[*client]bool{}
+		c.byID = map[string]*client{}
+		c.producers = map[string]map[*client]bool{}
 	}
 	m := c.byID[id]
 	if m == nil {
@@ -85,9 +86,12 @@ func (c *clients) storeSettings(from *caller, settings *v2.Settings, commands ch
 		return statusErrorf(v2.Code_TOO_MANY_REQUESTS, "the proxy has %d clients already", maxClients)
 	}
 	c.releaseSettings(m)
-	m.cost, m.account = cost, from.account
+	m.cost = cost
+	m.account = from.account
 	m.account.Charge(cost)
-	m.from, m.settings, m.commands = *from, settings, commands
+	m.from = *from
+	m.settings = settings
+	m.commands = commands
 	for _, topic := range settings.GetPublishing().GetTopics() {
 		if c.producers[topic.GetName()] == nil {
 			c.producers[topic.GetName()] = map[*client]bool{}
@@ -104,7 +108,8 @@ func (c *clients) releaseSettings(m *client) {
 		c.detached -= m.cost
 	}
 	m.account.Release(m.cost)
-	m.cost, m.account = 0, nil
+	m.cost = 0
+	m.account = nil
 	for _, topic := range m.settings.GetPublishing().GetTopics() {
 		delete(c.producers[topic.GetName()], m)
 		if len(c.producers[topic.GetName()]) == 0 {
@@ -127,11 +132,13 @@ func (c *clients) detachStream(id string, commands chan *v2.TelemetryCommand) {
 		return
 	}
 	m.account.Release(m.cost)
-	m.commands, m.account = nil, nil
+	m.commands = nil
+	m.account = nil
 	c.detached += m.cost
 	if c.detached > maxDetached {
 		c.releaseSettings(m)
-		m.from, m.settings = caller{}, nil
+		m.from = caller{}
+		m.settings = nil
 	}
 }
 

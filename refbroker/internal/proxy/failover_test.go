@@ -19,7 +19,10 @@ func startAfterFailover(t *testing.T, stale map[int64]string) *Proxy {
 	t.Helper()
 	successor := startFake(t)
 	respondAll(successor, protocol.RespSuccess)
-	p := startProxy(t, successor.addr, func(c *Config) { c.RouteRefreshSeconds, c.RouteExpiredSeconds = 3600, 3600 })
+	p := startProxy(t, successor.addr, func(c *Config) {
+		c.RouteRefreshSeconds = 3600
+		c.RouteExpiredSeconds = 3600
+	})
 	for _, topic := range []string{"T", "broker-a", p.config.ClusterName} {
 		current, err := p.routes.get(t.Context(), topic)
 		if err != nil {
@@ -66,7 +69,8 @@ func TestLookupsAfterFailover(t *testing.T) {
 // Whatever a client keeps trying, the proxy finds the new master without waiting for its cache to expire.
 func TestRequestsAfterFailover(t *testing.T) {
 	t.Parallel()
-	slave, emptySlave := startFake(t), startFake(t)
+	slave := startFake(t)
+	emptySlave := startFake(t)
 	respondAll(emptySlave, protocol.RespPullNotFound)
 	respondAll(slave, protocol.RespSystemBusy) // as brokers reject sends while they are slaves
 	relayed := func(code protocol.RequestCode, kv ...string) func(*testing.T, *Proxy) func() bool {

@@ -36,7 +36,10 @@ func holding(p *Proxy, client, broker string, messages int) {
 }
 
 // noAutoRenew keeps the proxy from renewing by itself.
-func noAutoRenew(c *Config) { c.RenewSchedulePeriod, c.RenewAheadTime = 3600_000, 24*3600_000 }
+func noAutoRenew(c *Config) {
+	c.RenewSchedulePeriod = 3600_000
+	c.RenewAheadTime = 24 * 3600_000
+}
 
 // Messages of two topics have the same queue and offset.
 func TestHeldOfTwoTopics(t *testing.T) {
@@ -439,7 +442,10 @@ func TestHungBroker(t *testing.T) {
 	defer hung.Close()
 	f := startFake(t)
 	names, _ := startNames(t, map[string]string{"hung": hung.Addr().String(), "broker-a": f.addr})
-	p := startProxy(t, names, func(c *Config) { c.RenewSchedulePeriod, c.RenewAheadTime = 5, 24*3600_000 },
+	p := startProxy(t, names, func(c *Config) {
+		c.RenewSchedulePeriod = 5
+		c.RenewAheadTime = 24 * 3600_000
+	},
 		func(p *Proxy) { p.requestTimeout = 5 * time.Second })
 	holding(p, "c", "hung", 20*maxConcurrentRequests) // enough for 100 s
 	holding(p, "c", "broker-a", 1)
@@ -500,7 +506,8 @@ func TestGroupOfDeadBroker(t *testing.T) {
 // In mode local, a group consumes in order if the broker in the same process says so, whatever others say.
 func TestGroupOfOwnBroker(t *testing.T) {
 	t.Parallel()
-	own, other := startFake(t), startFake(t)
+	own := startFake(t)
+	other := startFake(t)
 	own.group.ConsumeMessageOrderly = true
 	names, _ := startNames(t, map[string]string{"own": own.addr, "other": other.addr})
 	p := startProxy(t, names, nil, func(p *Proxy) { p.localBroker = "own" })
@@ -542,7 +549,10 @@ func TestPanics(t *testing.T) {
 func TestEnded(t *testing.T) {
 	t.Parallel()
 	cfg := DefaultConfig()
-	cfg.NamesrvAddr, cfg.BindAddress, cfg.GrpcServerPort, cfg.RemotingListenPort = "127.0.0.1:1", "127.0.0.1", 0, -1
+	cfg.NamesrvAddr = "127.0.0.1:1"
+	cfg.BindAddress = "127.0.0.1"
+	cfg.GrpcServerPort = 0
+	cfg.RemotingListenPort = -1
 	p, err := New(cfg, "", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -579,7 +589,10 @@ func TestHealthWatch(t *testing.T) {
 func TestLimits(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(*Config){
-		"":                         func(c *Config) { c.UserPropertyMaxNum, c.MaxUserPropertySize = 0, -1 }, // none
+		"": func(c *Config) {
+			c.UserPropertyMaxNum = 0
+			c.MaxUserPropertySize = -1
+		}, // none
 		"have 10 bytes, at most 9": func(c *Config) { c.MaxUserPropertySize = 9 },
 	} {
 		p := &Proxy{config: DefaultConfig()}
@@ -596,7 +609,8 @@ func TestLimits(t *testing.T) {
 	if _, err := dial(t, addr, strings.Repeat("c", maxMetadata)).Heartbeat(t.Context(), &v2.HeartbeatRequest{}); err == nil {
 		t.Error("the id of a client may be of any length")
 	}
-	c, far := dial(t, addr, "c"), endpointsOf(strings.Repeat("h", maxRouteRequest)+":1")
+	c := dial(t, addr, "c")
+	far := endpointsOf(strings.Repeat("h", maxRouteRequest) + ":1")
 	if a, err := c.QueryRoute(t.Context(), &v2.QueryRouteRequest{Topic: named("T"), Endpoints: far}); err != nil || a.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
 		t.Errorf("a question for a route with long endpoints: %v, %v", a, err)
 	}

@@ -26,8 +26,13 @@ const testTimeout = 2 * time.Minute
 func startProxy(t testing.TB, names string, change func(*Config), more ...func(*Proxy)) *Proxy {
 	t.Helper()
 	cfg := DefaultConfig()
-	cfg.NamesrvAddr, cfg.BindAddress, cfg.GrpcServerPort, cfg.ProxyName = names, "127.0.0.1", 0, "proxy-1"
-	cfg.ConsumerMinPolling, cfg.RemotingListenPort, cfg.RequestTimeout = shortPoll, 0, testTimeout
+	cfg.NamesrvAddr = names
+	cfg.BindAddress = "127.0.0.1"
+	cfg.GrpcServerPort = 0
+	cfg.ProxyName = "proxy-1"
+	cfg.ConsumerMinPolling = shortPoll
+	cfg.RemotingListenPort = 0
+	cfg.RequestTimeout = testTimeout
 	if change != nil {
 		change(&cfg)
 	}

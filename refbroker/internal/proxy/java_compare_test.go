@@ -71,7 +71,8 @@ func TestSameAsJava(t *testing.T) {
 		}
 		clients[name].warmUp(addr)
 		group := protocol.NewSubscriptionGroupConfig("ordered-" + name)
-		group.ConsumeMessageOrderly, group.RetryMaxTimes = true, 3
+		group.ConsumeMessageOrderly = true
+		group.RetryMaxTimes = 3
 		mustInvokeBody(t, broker, protocol.CodeUpdateAndCreateSubscriptionGroup, protocol.Marshal(&group))
 	}
 	var rows []twinRow
@@ -80,7 +81,8 @@ func TestSameAsJava(t *testing.T) {
 	}
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
-			clients["java"].t, clients["go"].t = t, t
+			clients["java"].t = t
+			clients["go"].t = t
 			java, javaErr := row.do(clients["java"])
 			ours, err := row.do(clients["go"])
 			if (err == nil) != (javaErr == nil) {
@@ -319,7 +321,10 @@ func receiveRows() []twinRow {
 		started("by empty SQL", func(r *v2.ReceiveMessageRequest) { r.FilterExpression = &v2.FilterExpression{Type: v2.FilterType_SQL} }, 0, ""),
 		started("by a bad group", func(r *v2.ReceiveMessageRequest) { r.Group = named("a b") }, 0, ""),
 		started("from a topic that is missing", func(r *v2.ReceiveMessageRequest) { r.MessageQueue.Topic = named("missing") }, 0, ""),
-		got("a plain one", "M", func(s *v2.SystemProperties) { s.Tag, s.Keys = &tag, []string{"k1", "k2"} }),
+		got("a plain one", "M", func(s *v2.SystemProperties) {
+			s.Tag = &tag
+			s.Keys = []string{"k1", "k2"}
+		}),
 		got("one of a group", "F", func(s *v2.SystemProperties) { s.MessageGroup = &group }),
 		got("a timed one", "D", func(s *v2.SystemProperties) { s.DeliveryTimestamp = timestamppb.New(time.Now().Add(time.Second)) }),
 		got("a packed one", "N", func(s *v2.SystemProperties) { s.BodyEncoding = v2.Encoding_GZIP }),

@@ -101,7 +101,8 @@ func (s *frameScanner) scan(b []byte, f func(frameHeader)) {
 			return
 		}
 		h := s.header[:]
-		s.skip, s.filled = int(binary.BigEndian.Uint32(h)>>8), 0
+		s.skip = int(binary.BigEndian.Uint32(h) >> 8)
+		s.filled = 0
 		f(frameHeader{s.skip, h[3], h[4], binary.BigEndian.Uint32(h[5:]) &^ (1 << 31)})
 	}
 }
@@ -124,7 +125,8 @@ func (c *meteredConn) received(h frameHeader) {
 	_, open := c.streams[h.stream]
 	switch {
 	case h.kind == frameHeaders && h.stream > c.lastID:
-		c.lastID, c.streams[h.stream] = h.stream, streamCost
+		c.lastID = h.stream
+		c.streams[h.stream] = streamCost
 		c.account.Charge(streamCost)
 	case h.kind == frameData && open:
 		n := frameCost + bufferSize(h.length)
@@ -185,7 +187,8 @@ func (c *meteredConn) Close() error {
 		c.end(stream)
 	}
 	c.account.Release(c.responses)
-	c.streams, c.responses = nil, 0
+	c.streams = nil
+	c.responses = 0
 	c.mu.Unlock()
 	c.account.Close()
 	return c.Conn.Close()
@@ -247,7 +250,8 @@ type meteredServer struct {
 
 func (s meteredServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	d := *desc
-	d.Methods, d.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
+	d.Methods = slices.Clone(d.Methods)
+	d.Streams = slices.Clone(d.Streams)
 	for i, m := range d.Methods {
 		d.Methods[i].Handler = func(srv any, ctx context.Context, receive func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 			call := s.p.beginCall(ctx)

@@ -76,7 +76,8 @@ func dialHTTP2(t *testing.T, addr, method string, n int, data []byte) (done chan
 	t.Helper()
 	var out, block bytes.Buffer
 	out.WriteString(http2.ClientPreface)
-	frames, headers := http2.NewFramer(&out, nil), hpack.NewEncoder(&block)
+	frames := http2.NewFramer(&out, nil)
+	headers := hpack.NewEncoder(&block)
 	frames.WriteSettings()
 	for i := range uint32(n) {
 		block.Reset()

@@ -30,7 +30,8 @@ func toMessage(m *protocol.Message, topic, handle string) *v2.Message {
 	if m.SysFlag&protocol.SysFlagCompressed != 0 {
 		encoding = v2.Encoding_GZIP
 	}
-	attempt, offset := protocol.Increment(m.ReconsumeTimes), m.QueueOffset
+	attempt := protocol.Increment(m.ReconsumeTimes)
+	offset := m.QueueOffset
 	system := &v2.SystemProperties{
 		BodyDigest:     &v2.Digest{Type: v2.DigestType_MD5, Checksum: fmt.Sprintf("%X", md5.Sum(m.Body))}, // detects corruption, not tampering
 		BodyEncoding:   encoding,
@@ -184,7 +185,8 @@ func (b *propertyBuilder) addUser(user map[string]string) error {
 }
 
 func (b *propertyBuilder) addTagAndKeys(system *v2.SystemProperties) error {
-	tag, keys := system.GetTag(), system.GetKeys()
+	tag := system.GetTag()
+	keys := system.GetKeys()
 	switch {
 	case tag == "":
 	case protocol.IsBlank(tag), strings.Contains(tag, "|"), hasControl(tag):
@@ -225,7 +227,8 @@ func (b *propertyBuilder) addTransaction(system *v2.SystemProperties) error {
 	if system.GetOrphanedTransactionRecoveryDuration() == nil {
 		return nil
 	}
-	wait, limit := system.GetOrphanedTransactionRecoveryDuration().GetSeconds(), b.p.config.MaxTransactionRecovery
+	wait := system.GetOrphanedTransactionRecoveryDuration().GetSeconds()
+	limit := b.p.config.MaxTransactionRecovery
 	if limit > 0 && wait > limit {
 		return statusErrorf(v2.Code_BAD_REQUEST, "the transaction is to be recovered after %d s, at most %d are allowed", wait, limit)
 	}
@@ -241,7 +244,8 @@ func (b *propertyBuilder) addDelivery(system *v2.SystemProperties) error {
 		return statusErrorf(v2.Code_ILLEGAL_DELIVERY_TIME, "the delivery time is out of range: %v", err)
 	}
 	at := system.GetDeliveryTimestamp().AsTime()
-	wait, limit := time.Until(at), ms(b.p.config.MaxDelayTime)
+	wait := time.Until(at)
+	limit := ms(b.p.config.MaxDelayTime)
 	if limit > 0 && wait > limit {
 		return statusErrorf(v2.Code_ILLEGAL_DELIVERY_TIME, "the message is to be delivered in %s, at most %s are allowed", wait, limit)
 	}
@@ -263,7 +267,8 @@ func (p *Proxy) delayLevel(wait time.Duration) int {
 }
 
 func (b *propertyBuilder) addGroup(system *v2.SystemProperties) error {
-	group, limit := system.GetMessageGroup(), b.p.config.MaxMessageGroupSize
+	group := system.GetMessageGroup()
+	limit := b.p.config.MaxMessageGroupSize
 	if group == "" {
 		return nil
 	}
@@ -286,7 +291,8 @@ func (b *propertyBuilder) addPriority(system *v2.SystemProperties) error {
 }
 
 func (b *propertyBuilder) addOrigin(system *v2.SystemProperties, remote string) error {
-	host, trace := system.GetBornHost(), system.GetTraceContext()
+	host := system.GetBornHost()
+	trace := system.GetTraceContext()
 	if protocol.IsBlank(host) {
 		host = remote
 	}

@@ -118,7 +118,9 @@ func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 	p.types = newCache(p, "settings of topic", p.fetchType, cfg.TopicRefreshSeconds, cfg.TopicExpiredSeconds, cfg.TopicMaxNum)
 	p.groups = newCache(p, "settings of group", p.fetchGroup, cfg.GroupRefreshSeconds, cfg.GroupExpiredSeconds, cfg.GroupMaxNum)
 	p.users = newCache(p, "user", p.fetchUser, cfg.UserRefreshSeconds, cfg.UserExpiredSeconds, cfg.UserMaxNum)
-	p.users.strict, p.users.isNotFound, p.users.negativeTTL = true, isUnknownUser, unknownUserTTL
+	p.users.strict = true
+	p.users.isNotFound = isUnknownUser
+	p.users.negativeTTL = unknownUserTTL
 	find := cfg.Users
 	if find == nil {
 		find = p.user
@@ -138,7 +140,8 @@ func (p *Proxy) Start() error {
 	options := remoting.ClientOptions{Network: network, Log: p.log, TLS: clientTLS, Credentials: credentials}
 	pooled := options
 	pooled.Conns = p.config.ClientNum
-	p.client, p.producer = remoting.NewClient(pooled), remoting.NewClient(options)
+	p.client = remoting.NewClient(pooled)
+	p.producer = remoting.NewClient(options)
 	p.producer.Handle(protocol.CodeCheckTransactionState, p.checkTransaction)
 	if len(p.config.nameServers()) == 0 {
 		p.findNameServers()

@@ -46,7 +46,8 @@ func (c *testClient) receiveSoon(r *v2.ReceiveMessageRequest) <-chan receiveResu
 // renewing is a request of a push consumer.
 func renewing() *v2.ReceiveMessageRequest {
 	r := receiving("T", "g")
-	r.AutoRenew, r.InvisibleDuration = true, nil
+	r.AutoRenew = true
+	r.InvisibleDuration = nil
 	return r
 }
 
@@ -60,7 +61,10 @@ func acking(m *v2.Message) *v2.AckMessageRequest {
 func TestRenewal(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
-	p := startProxy(t, f.addr, func(c *Config) { c.RenewSchedulePeriod, c.RenewAheadTime = 5, 24*3600_000 })
+	p := startProxy(t, f.addr, func(c *Config) {
+		c.RenewSchedulePeriod = 5
+		c.RenewAheadTime = 24 * 3600_000
+	})
 	c := dial(t, p.Addr(), "c")
 	responses := c.receiveSoon(renewing())
 	at := popNow()
@@ -142,7 +146,10 @@ func TestPopsThatCannotBeCanceled(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	f.cannotCancel.Store(true)
-	p := startProxy(t, f.addr, func(c *Config) { c.ConsumerMinPolling, c.ConsumerMaxPolling = 3_600_000, 3_600_000 })
+	p := startProxy(t, f.addr, func(c *Config) {
+		c.ConsumerMinPolling = 3_600_000
+		c.ConsumerMaxPolling = 3_600_000
+	})
 	c := dial(t, p.Addr(), "c")
 	var pops []*remoting.Request
 	for range 2 {
@@ -421,7 +428,10 @@ func TestTransports(t *testing.T) {
 // The server has gRPC's standard health and reflection services.
 func TestStandardServices(t *testing.T) {
 	t.Parallel()
-	p := startProxy(t, "127.0.0.1:1", func(c *Config) { c.Metrics.Type, c.Metrics.Port = "PROM", 0 })
+	p := startProxy(t, "127.0.0.1:1", func(c *Config) {
+		c.Metrics.Type = "PROM"
+		c.Metrics.Port = 0
+	})
 	c := dial(t, p.Addr(), "")
 	if h, err := healthv1.NewHealthClient(c.conn).Check(t.Context(), &healthv1.HealthCheckRequest{}); err != nil || h.Status != healthv1.HealthCheckResponse_SERVING {
 		t.Errorf("health: %v, %v", h, err)

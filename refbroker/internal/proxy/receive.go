@@ -95,7 +95,8 @@ type popRequest struct {
 // newPopRequest validates a consumer's request and chooses the broker.
 func (p *Proxy) newPopRequest(ctx context.Context, r *v2.ReceiveMessageRequest) (*popRequest, error) {
 	c, err := callerOf(ctx)
-	topic, group := r.GetMessageQueue().GetTopic(), r.GetGroup()
+	topic := r.GetMessageQueue().GetTopic()
+	group := r.GetGroup()
 	if err = cmp.Or(err, checkTopicAndGroup(topic, group)); err != nil {
 		return nil, err
 	}
@@ -110,7 +111,8 @@ func (p *Proxy) newPopRequest(ctx context.Context, r *v2.ReceiveMessageRequest) 
 	if err != nil {
 		return nil, err
 	}
-	q.Order, q.attempts = settings.ConsumeMessageOrderly, protocol.Increment(settings.RetryMaxTimes)
+	q.Order = settings.ConsumeMessageOrderly
+	q.attempts = protocol.Increment(settings.RetryMaxTimes)
 	rt, err := p.routes.get(ctx, q.Topic)
 	if err != nil {
 		return nil, err
@@ -119,7 +121,9 @@ func (p *Proxy) newPopRequest(ctx context.Context, r *v2.ReceiveMessageRequest) 
 	if err != nil {
 		p.routes.refreshAsync(q.Topic)
 	}
-	q.QueueID, q.BrokerName, q.addr = from.queue, from.broker, from.addr
+	q.QueueID = from.queue
+	q.BrokerName = from.broker
+	q.addr = from.addr
 	return q, err
 }
 
@@ -132,7 +136,8 @@ func (p *Proxy) setTimes(ctx context.Context, q *popRequest, r *v2.ReceiveMessag
 		return err
 	}
 	q.InvisibleTime = invisible.Milliseconds()
-	minimum, limit := ms(p.config.ConsumerMinPolling), ms(p.config.ConsumerMaxPolling)
+	minimum := ms(p.config.ConsumerMinPolling)
+	limit := ms(p.config.ConsumerMaxPolling)
 	q.timeLeft = timeLeft(ctx, limit+p.requestTimeout)
 	wait := q.timeLeft - p.clients.requestTimeout(q.caller.id)/2
 	if r.GetLongPollingTimeout() != nil {

@@ -616,7 +616,8 @@ func (s *session) route(ctx context.Context, r *remoting.Request) {
 		return
 	}
 	s.addKnownBrokers(rt)
-	data, access := rt.data, s.accessAddr()
+	data := rt.data
+	access := s.accessAddr()
 	data.BrokerDatas = slices.Clone(data.BrokerDatas)
 	for i := range data.BrokerDatas {
 		addrs := map[int64]string{}

@@ -111,7 +111,10 @@ func TestRelayAddress(t *testing.T) {
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
 	for want, access := range map[string]string{"192.0.2.1:": "", "192.0.2.2:": "192.0.2.2", `192.0.2.3:7"`: "192.0.2.3:7"} {
-		p := startProxy(t, f.addr, func(c *Config) { c.LocalServeAddr, c.RemotingAccessAddr = "192.0.2.1", access })
+		p := startProxy(t, f.addr, func(c *Config) {
+			c.LocalServeAddr = "192.0.2.1"
+			c.RemotingAccessAddr = access
+		})
 		if a := relayInvoker(t, client, p)(protocol.CodeGetRouteInfoByTopic, "topic", "T"); !strings.Contains(string(a.Body), `{"0":"`+want) {
 			t.Errorf("want %s in the route %s", want, a.Body)
 		}
@@ -242,7 +245,8 @@ func TestRelayReplaysHeartbeat(t *testing.T) {
 // After a broker has said that it is no master any more, requests go to its successor.
 func TestRelayToOldMaster(t *testing.T) {
 	t.Parallel()
-	old, successor := startFake(t), startFake(t)
+	old := startFake(t)
+	successor := startFake(t)
 	before, _ := startNames(t, map[string]string{"broker-a": old.addr})
 	now, _ := startNames(t, map[string]string{"broker-a": successor.addr})
 	p := startProxy(t, before, func(c *Config) { c.RouteRefreshSeconds = 3600 })
@@ -449,7 +453,8 @@ func TestRelayReleasesPopOfClosedClient(t *testing.T) {
 	if err := client.Go(p.RemotingAddr(), protocol.NewRequest(protocol.CodePopMessage, h), func(*protocol.Command, error) {}); err != nil {
 		t.Fatal(err)
 	}
-	pop, s := f.next(protocol.CodePopMessage), <-sessions
+	pop := f.next(protocol.CodePopMessage)
+	s := <-sessions
 	s.oneways.Add(1)
 	defer s.oneways.Add(-1)
 	client.Close()

@@ -130,13 +130,16 @@ func (p *Proxy) renew(one *heldMessage) {
 	if p.running.Err() != nil || p.clients.findHeld(one.client, one.heldKey) != one {
 		return
 	}
-	wait, last := renewalSteps[min(one.renewed, len(renewalSteps)-1)], false
+	wait := renewalSteps[min(one.renewed, len(renewalSteps)-1)]
+	last := false
 	if time.Since(one.since) >= ms(p.config.RenewMaxTime) { // as if the client had failed to consume it
-		wait, last = p.retryDelay(one), true
+		wait = p.retryDelay(one)
+		last = true
 	}
 	next, err := p.changeInvisible(context.Background(), &one.handle, one.topic, one.group, wait, false)
 	if err == nil {
-		one.handle, one.failed = next, 0
+		one.handle = next
+		one.failed = 0
 		one.renewed++
 	} else {
 		one.failed++

@@ -177,7 +177,8 @@ func jumpHash(key int64, n int) int {
 func (p *Proxy) fetchRoute(ctx context.Context, topic string) (*route, error) {
 	h := &protocol.GetRouteInfoRequestHeader{Topic: topic, AcceptStandardJSONOnly: true}
 	if p.config.ZoneMode != "" { // the name server leaves out the brokers of other zones
-		h.ZoneName, h.ZoneMode = protocol.Some(p.config.Zone), protocol.Some(p.config.ZoneMode)
+		h.ZoneName = protocol.Some(p.config.Zone)
+		h.ZoneMode = protocol.Some(p.config.ZoneMode)
 	}
 	data, err := decodeBody[protocol.TopicRouteData](p.invokeNameServers(ctx, protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, h)))
 	if err != nil {
@@ -212,7 +213,8 @@ type nameServer struct {
 // invokeNameServers tries the name servers in order, beginning with the one that responded last. If its
 // connection has closed since, it may have restarted and not know all brokers yet, so it comes last.
 func (p *Proxy) invokeNameServers(ctx context.Context, cmd *protocol.Command) (resp *protocol.Command, err error) {
-	names, first := *p.nameServers.Load(), 0
+	names := *p.nameServers.Load()
+	first := 0
 	if last := p.nameServer.Load(); last != nil {
 		first = last.index
 		if last.conn.Closed() {
@@ -311,12 +313,15 @@ func (p *Proxy) acceptedTypes(kind string) []v2.MessageType {
 // appendQueues appends a broker's queues of a topic: first the read-only ones, then the
 // write-only ones, then the others. They are numbered in this order.
 func appendQueues(all []*v2.MessageQueue, q *protocol.QueueData, template *v2.MessageQueue) []*v2.MessageQueue {
-	reads, writes := min(max(q.ReadQueueNums, 0), maxQueues), min(max(q.WriteQueueNums, 0), maxQueues)
+	reads := min(max(q.ReadQueueNums, 0), maxQueues)
+	writes := min(max(q.WriteQueueNums, 0), maxQueues)
 	counts := map[v2.Permission]int32{}
 	switch permission := permissionOf(q.Perm); permission {
 	case v2.Permission_READ_WRITE:
 		both := min(reads, writes)
-		counts[v2.Permission_READ], counts[v2.Permission_WRITE], counts[permission] = reads-both, writes-both, both
+		counts[v2.Permission_READ] = reads - both
+		counts[v2.Permission_WRITE] = writes - both
+		counts[permission] = both
 	case v2.Permission_READ:
 		counts[permission] = reads
 	case v2.Permission_WRITE:
@@ -398,7 +403,8 @@ func (p *Proxy) assignments(ctx context.Context, r *v2.QueryAssignmentRequest) (
 		broker := &v2.Broker{Name: q.BrokerName, Endpoints: p.endpoints(r.GetEndpoints(), addr)}
 		first, end := int32(-1), int32(0)
 		if group.ConsumeMessageOrderly {
-			first, end = 0, min(q.ReadQueueNums, maxQueues)
+			first = 0
+			end = min(q.ReadQueueNums, maxQueues)
 		}
 		for id := first; id < end; id++ {
 			queue := &v2.MessageQueue{Topic: r.GetTopic(), Id: id, Permission: permissionOf(q.Perm), Broker: broker}

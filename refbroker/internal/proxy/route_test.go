@@ -33,7 +33,10 @@ func TestZone(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = names.Close() })
 	for mode, want := range map[string]string{"true": "east true", "": "none none"} {
-		p := startProxy(t, at.String(), func(c *Config) { c.Zone, c.ZoneMode = "east", mode })
+		p := startProxy(t, at.String(), func(c *Config) {
+			c.Zone = "east"
+			c.ZoneMode = mode
+		})
 		if _, err := p.fetchRoute(t.Context(), "T"); !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			t.Error(err)
 		}
@@ -81,7 +84,10 @@ func TestAddressServer(t *testing.T) {
 		http.NotFound(w, r)
 	}))
 	t.Cleanup(web.Close)
-	p := startProxy(t, "", func(c *Config) { c.NamesrvDomain, c.NamesrvPage = web.Listener.Addr().String(), "nsaddr" })
+	p := startProxy(t, "", func(c *Config) {
+		c.NamesrvDomain = web.Listener.Addr().String()
+		c.NamesrvPage = "nsaddr"
+	})
 	if _, err := p.fetchRoute(t.Context(), "T"); !errors.Is(err, errNoNameServer) {
 		t.Errorf("without a list: %v", err)
 	}

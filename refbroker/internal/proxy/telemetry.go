@@ -30,7 +30,8 @@ func (p *Proxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 	if err != nil {
 		return s.Send(&v2.TelemetryCommand{Status: statusOf(err)})
 	}
-	commands, ended := make(chan *v2.TelemetryCommand, maxQueuedCommands), make(chan error, 1)
+	commands := make(chan *v2.TelemetryCommand, maxQueuedCommands)
+	ended := make(chan error, 1)
 	responses := make(chan *v2.TelemetryCommand) // unbuffered: a client that does not read them is not read from
 	defer p.clients.detachStream(c.id, commands)
 	go func() { ended <- p.receiveTelemetry(s, &c, commands, responses) }() // ends when this method returns, at the latest
@@ -197,7 +198,8 @@ func (p *Proxy) setConsumer(ctx context.Context, s *v2.Settings) error {
 	if err != nil {
 		return err
 	}
-	sub.Fifo, sub.ReceiveBatchSize = &group.ConsumeMessageOrderly, &p.config.ConsumerBatchSize
+	sub.Fifo = &group.ConsumeMessageOrderly
+	sub.ReceiveBatchSize = &p.config.ConsumerBatchSize
 	sub.LongPollingTimeout = durationpb.New(ms(p.config.ConsumerMaxPolling))
 	s.BackoffPolicy = &v2.RetryPolicy{MaxAttempts: protocol.Increment(group.RetryMaxTimes)}
 	if e := exponentialOf(&group.GroupRetryPolicy); e != nil {

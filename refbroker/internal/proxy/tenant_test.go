@@ -73,7 +73,8 @@ func TestClientIDOfOtherTenant(t *testing.T) {
 	p := startGuarded(t, f)
 	f.addProducer(p, "alice")
 	f.addProducer(p, "eve")
-	alice, eve := dial(t, p.Addr(), "c", proxytest.Signed("alice", "alice-secret")), dial(t, p.Addr(), "c", proxytest.Signed("eve", "eve-secret"))
+	alice := dial(t, p.Addr(), "c", proxytest.Signed("alice", "alice-secret"))
+	eve := dial(t, p.Addr(), "c", proxytest.Signed("eve", "eve-secret"))
 	alice.sendSettings(producer())
 	if _, err := eve.NotifyClientTermination(t.Context(), &v2.NotifyClientTerminationRequest{}); err != nil {
 		t.Fatal(err)

@@ -94,7 +94,8 @@ var operatorIP = netip.AddrFrom4([4]byte{10, 0, 1, 1})
 
 // newCluster returns the machines of a scenario, all of them off. It fails if a setting is invalid.
 func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
-	r, t := newRand(s.Seed, networkStream), s.Topology
+	r := newRand(s.Seed, networkStream)
+	t := s.Topology
 	c := &cluster{
 		began: time.Now(), log: log, queues: s.Mix.Queues, history: new(history.History), closing: make(chan struct{}),
 		network:  vnettest.New(r.Uint64(), pick(r, 100*time.Microsecond, time.Millisecond, 5*time.Millisecond)),
@@ -124,7 +125,8 @@ func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
 	for name := range t.BrokerNames {
 		for id := range t.Replicas {
 			n := add(Broker, fmt.Sprintf("broker-%c%d", 'a'+name, id), brokerPort)
-			n.Broker, n.Slave = fmt.Sprintf("broker-%c", 'a'+name), id > 0 && t.Controllers == 0
+			n.Broker = fmt.Sprintf("broker-%c", 'a'+name)
+			n.Slave = id > 0 && t.Controllers == 0
 			n.launch = brokerLauncher(n, cfg, id)
 		}
 	}
@@ -150,17 +152,25 @@ func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
 // brokerConfig returns what all brokers have in common.
 func (c *cluster) brokerConfig(s *Scenario) (broker.Config, error) {
 	cfg := broker.DefaultConfig()
-	cfg.BrokerClusterName, cfg.StorePathRootDir = clusterName, dataDir
+	cfg.BrokerClusterName = clusterName
+	cfg.StorePathRootDir = dataDir
 	cfg.NamesrvAddr, cfg.ControllerAddr = strings.Join(c.addrs(NameServer), ";"), strings.Join(c.addrs(Controller), ";")
-	cfg.EnableControllerMode, cfg.TotalReplicas = s.Topology.Controllers > 0, s.Topology.Replicas
+	cfg.EnableControllerMode = s.Topology.Controllers > 0
+	cfg.TotalReplicas = s.Topology.Replicas
 	if s.Topology.Replication == history.SyncMaster {
 		cfg.BrokerRole = string(history.SyncMaster)
 	}
-	cfg.MaxHashSlotNum, cfg.MaxMessageSize, cfg.ReviveQueueNum = 16, 4<<10, 2
+	cfg.MaxHashSlotNum = 16
+	cfg.MaxMessageSize = 4 << 10
+	cfg.ReviveQueueNum = 2
 
 	// The checker needs every message on every replica, and a decision about every transaction.
-	cfg.CleanFileForciblyEnable, cfg.CleanResourceInterval, cfg.SlaveReadEnable = false, 2000, true
-	cfg.TransactionTimeOut, cfg.TransactionCheckInterval, cfg.TransactionCheckMax = 1000, 1000, 1<<30
+	cfg.CleanFileForciblyEnable = false
+	cfg.CleanResourceInterval = 2000
+	cfg.SlaveReadEnable = true
+	cfg.TransactionTimeOut = 1000
+	cfg.TransactionCheckInterval = 1000
+	cfg.TransactionCheckMax = 1 << 30
 	cfg.MessageDelayLevel = workload.DelayLevels
 	cfg.DefaultTopicQueueNums = int32(s.Mix.Queues) // of a topic whose config was lost
 
@@ -173,10 +183,15 @@ func (c *cluster) brokerConfig(s *Scenario) (broker.Config, error) {
 func brokerLauncher(n *node, common broker.Config, id int) func(machine.Env, *slog.Logger) (io.Closer, error) {
 	return func(env machine.Env, log *slog.Logger) (io.Closer, error) {
 		cfg := common
-		cfg.BrokerName, cfg.BrokerIP1, cfg.BrokerIP2, cfg.ListenPort = n.Broker, n.ip.String(), n.ip.String(), brokerPort
-		cfg.Hooks.Network, cfg.FS = env.Network, env.FS
+		cfg.BrokerName = n.Broker
+		cfg.BrokerIP1 = n.ip.String()
+		cfg.BrokerIP2 = n.ip.String()
+		cfg.ListenPort = brokerPort
+		cfg.Hooks.Network = env.Network
+		cfg.FS = env.FS
 		if n.Slave {
-			cfg.BrokerRole, cfg.BrokerID = broker.RoleSlave, int64(id)
+			cfg.BrokerRole = broker.RoleSlave
+			cfg.BrokerID = int64(id)
 		}
 		b, err := broker.New(cfg, log)
 		if err != nil {
@@ -193,8 +208,13 @@ func (c *cluster) controllerLauncher(n *node, unclean bool) func(machine.Env, *s
 		for _, peer := range c.ofKind(Controller) {
 			cfg.Peers += peer.Name + "-" + peer.Addr + ";"
 		}
-		cfg.SelfID, cfg.StorePath, cfg.ConfigStorePath, cfg.Unclean = n.Name, dataDir, "", unclean
-		cfg.Hooks.Network, cfg.FS, cfg.OpenRaftStores = env.Network, env.FS, env.OpenRaftStores
+		cfg.SelfID = n.Name
+		cfg.StorePath = dataDir
+		cfg.ConfigStorePath = ""
+		cfg.Unclean = unclean
+		cfg.Hooks.Network = env.Network
+		cfg.FS = env.FS
+		cfg.OpenRaftStores = env.OpenRaftStores
 		ctl := controller.New(cfg, log)
 		n.leads.Store(new(ctl.Leads))
 		if err := ctl.Start(); err != nil {
@@ -206,8 +226,12 @@ func (c *cluster) controllerLauncher(n *node, unclean bool) func(machine.Env, *s
 
 func launchNameServer(env machine.Env, log *slog.Logger) (io.Closer, error) {
 	cfg := namesrv.DefaultConfig()
-	cfg.ListenPort, cfg.KVConfigPath, cfg.ConfigStorePath, cfg.Hooks.Network = nameServerPort, "", "", env.Network
-	cfg.SupportActingMaster, cfg.NotifyMinBrokerIDChanged = true, true
+	cfg.ListenPort = nameServerPort
+	cfg.KVConfigPath = ""
+	cfg.ConfigStorePath = ""
+	cfg.Hooks.Network = env.Network
+	cfg.SupportActingMaster = true
+	cfg.NotifyMinBrokerIDChanged = true
 	ns := namesrv.New(cfg, log)
 	return ns, ns.Start()
 }

@@ -40,7 +40,10 @@ func Draw(seed uint64) Scenario {
 	s := Scenario{Seed: seed, Topology: drawTopology(r), Mix: workload.DrawMix(newRand(seed, mixStream))}
 	recommended := seed%2 == 0
 	if t := &s.Topology; recommended {
-		t.Replication, t.Replicas, t.Controllers, t.UncleanElection = history.Controller, max(t.Replicas, 2), cmp.Or(t.Controllers, 3), false
+		t.Replication = history.Controller
+		t.Replicas = max(t.Replicas, 2)
+		t.Controllers = cmp.Or(t.Controllers, 3)
+		t.UncleanElection = false
 	}
 	timeout := between(r, time.Second, 3*time.Second)
 	if oneIn(r, 50) {
@@ -65,13 +68,16 @@ func drawTopology(r *rand.Rand) Topology {
 	t := Topology{Replication: history.Controller, BrokerNames: 1, Replicas: pick(r, 2, 3, 3), NameServers: pick(r, 1, 2)}
 	switch r.IntN(10) {
 	case 0:
-		t.Replication, t.Replicas = history.Single, 1
+		t.Replication = history.Single
+		t.Replicas = 1
 	case 1:
-		t.Replication, t.Replicas = history.AsyncMaster, 2
+		t.Replication = history.AsyncMaster
+		t.Replicas = 2
 	case 2:
 		t.Replication = history.SyncMaster
 	default:
-		t.Controllers, t.UncleanElection = pick(r, 1, 3, 3), oneIn(r, 12)
+		t.Controllers = pick(r, 1, 3, 3)
+		t.UncleanElection = oneIn(r, 12)
 	}
 	if t.Replicas < 3 && oneIn(r, 4) {
 		t.BrokerNames = 2
@@ -155,14 +161,17 @@ func drawFaults(r *rand.Rand, t Topology, timeout time.Duration) (faults []Fault
 		at := end + between(r, timeout/4, timeout)
 		for range 1 + r.IntN(10) {
 			f := Fault{Kind: pick(r, kinds...), At: at, For: between(r, 30*time.Millisecond, 5*timeout/2), Seed: r.Uint32()}
-			f.Target, f.After = pick(r, targetsOf(f.Kind, t)...), pick(r, "", "", "", "", "", "", Failover, Start)
+			f.Target = pick(r, targetsOf(f.Kind, t)...)
+			f.After = pick(r, "", "", "", "", "", "", Failover, Start)
 			if (f.Kind == history.Partition || f.Kind == history.Pause) && oneIn(r, 4) {
 				f.For = between(r, 3*timeout/2, 3*timeout) // until a silent master has been replaced
 				if f.Kind == history.Partition && !oneIn(r, 3) {
-					f.Target, f.Isolate = Master, true
+					f.Target = Master
+					f.Isolate = true
 				}
 			}
-			faults, end = append(faults, f), max(end, at+f.For)
+			faults = append(faults, f)
+			end = max(end, at+f.For)
 			at += between(r, time.Millisecond, timeout)
 		}
 	}

@@ -155,7 +155,10 @@ func (c *cluster) keepDown(fault history.Fault, nodes []*node, f func(*node)) {
 			n.holds++
 			calls.Go(func() {
 				f(n)
-				c.update(func() { n.holds, n.outages = n.holds-1, append(n.outages, i) })
+				c.update(func() {
+					n.holds = n.holds - 1
+					n.outages = append(n.outages, i)
+				})
 			})
 		}
 	})
@@ -167,7 +170,8 @@ func (c *cluster) keepDown(fault history.Fault, nodes []*node, f func(*node)) {
 func (c *cluster) stop(n *node, how history.FaultKind, diskOps int) {
 	var p *machine.Process
 	c.update(func() {
-		p, n.lostWrites = n.process, n.lostWrites || how == history.PowerCut || c.history.Config.TransientPool
+		p = n.process
+		n.lostWrites = n.lostWrites || how == history.PowerCut || c.history.Config.TransientPool
 	})
 	switch {
 	case p == nil:
@@ -203,7 +207,8 @@ func endsWithin(p *machine.Process, limit time.Duration) bool {
 
 // crash stops the targets. Several come back in any order.
 func (in *injection) crash() {
-	diskOps, downtime := pick(in.random, 0, 1+in.random.IntN(12)), map[*node]time.Duration{}
+	diskOps := pick(in.random, 0, 1+in.random.IntN(12))
+	downtime := map[*node]time.Duration{}
 	for i, n := range in.random.Perm(len(in.targets)) {
 		downtime[in.targets[n]] = in.For * time.Duration(i+1) / time.Duration(len(in.targets))
 	}
@@ -267,7 +272,8 @@ func (in *injection) jumpClocks() {
 
 // disturbNetwork hits the links between the targets and some other hosts: all, those of one kind, or any.
 func (in *injection) disturbNetwork() {
-	r, kind := in.random, pick(in.random, in.nodes...).kind
+	r := in.random
+	kind := pick(in.random, in.nodes...).kind
 	isServer := func(n *node) bool { return n.kind != Client }
 	isPeer := pick(r,
 		func(*node) bool { return true },
@@ -281,7 +287,8 @@ func (in *injection) disturbNetwork() {
 	if len(peers) == 0 {
 		return
 	}
-	direction, delay := pick(r, "<->", "<->", "->", "<-"), between(r, 10*time.Millisecond, 2*time.Second)
+	direction := pick(r, "<->", "<->", "->", "<-")
+	delay := between(r, 10*time.Millisecond, 2*time.Second)
 	detail := fmt.Sprintf("(%d hosts %s %d)", len(in.targets), direction, len(peers))
 	disturb := func(from, to *node) (heal func()) { return in.network.Block(from.ip, to.ip) }
 	switch in.Kind {
@@ -289,7 +296,8 @@ func (in *injection) disturbNetwork() {
 		detail += " by " + delay.String()
 		disturb = func(from, to *node) func() { return in.network.Delay(from.ip, to.ip, delay) }
 	case history.Reset:
-		detail, in.For = "", 0
+		detail = ""
+		in.For = 0
 		disturb = func(from, to *node) func() {
 			in.network.Reset(from.ip, to.ip)
 			return func() {}
@@ -314,8 +322,12 @@ func (in *injection) impairDisk() {
 	if in.Kind == history.SlowDisk && !process.Deterministic() {
 		return
 	}
-	n, rate := in.targets[0], pick(in.random, 0.05, 0.3, 1)
-	in.update(func() { n.diskFaults, n.excused = n.diskFaults+1, n.excused || in.Kind != history.SlowDisk })
+	n := in.targets[0]
+	rate := pick(in.random, 0.05, 0.3, 1)
+	in.update(func() {
+		n.diskFaults = n.diskFaults + 1
+		n.excused = n.excused || in.Kind != history.SlowDisk
+	})
 	var undo func()
 	var detail string
 	failsSyncs := in.Kind == history.DiskFailure && oneIn(in.random, 2)
@@ -324,17 +336,23 @@ func (in *injection) impairDisk() {
 		undo = n.machine.FillDisk()
 	case in.Kind == history.SlowDisk:
 		latency := between(in.random, 10*time.Millisecond, 2*time.Second)
-		undo, detail = n.machine.SlowSyncs(latency), fmt.Sprint("syncs take up to ", latency)
+		undo = n.machine.SlowSyncs(latency)
+		detail = fmt.Sprint("syncs take up to ", latency)
 	case failsSyncs:
 		in.update(func() { n.lostWrites = true })
-		undo, detail = n.machine.FailSyncs(rate), fmt.Sprint("of syncs, with probability ", rate)
+		undo = n.machine.FailSyncs(rate)
+		detail = fmt.Sprint("of syncs, with probability ", rate)
 	default:
-		undo, detail = n.machine.FailWrites(rate), fmt.Sprint("of writes, with probability ", rate)
+		undo = n.machine.FailWrites(rate)
+		detail = fmt.Sprint("of writes, with probability ", rate)
 	}
 	in.hold(history.Fault{Detail: detail}, in.targets)
 	undo()
 	var readOnly bool
-	in.update(func() { n.diskFaults, readOnly = n.diskFaults-1, n.readOnly })
+	in.update(func() {
+		n.diskFaults = n.diskFaults - 1
+		readOnly = n.readOnly
+	})
 	if failsSyncs || readOnly && in.Kind == history.DiskFailure {
 		in.keepDown(history.Fault{Kind: history.Restart, Detail: "by the operator"}, in.targets, func(n *node) {
 			in.stop(n, history.Restart, 0)
@@ -345,7 +363,8 @@ func (in *injection) impairDisk() {
 // damage stops a node, and flips a bit in one of its files, truncates one or deletes some. In a whole run this happens to at
 // most one of the nodes that have the same data, so that the others keep an intact copy.
 func (in *injection) damage() {
-	replicas, n := in.replicasOf(in.targets[0]), in.targets[0]
+	replicas := in.replicasOf(in.targets[0])
+	n := in.targets[0]
 	if len(replicas) == 1 && n.kind != Broker {
 		return
 	}
@@ -420,7 +439,8 @@ func (in *injection) electMaster() {
 
 // administer changes a broker's tables in a way that must not disturb the workload. The requests may fail.
 func (in *injection) administer() {
-	ctx, at := context.Background(), admin.At(in.client, in.targets[0].Addr)
+	ctx := context.Background()
+	at := admin.At(in.client, in.targets[0].Addr)
 	name := fmt.Sprint("other", in.random.IntN(2))
 	operation := pick(in.random, "updateTopic", "deleteTopic", "updateSubGroup", "deleteSubGroup", "updateBrokerConfig")
 	defer in.begin(history.Fault{Kind: in.Kind, Detail: operation}, in.targets)()

@@ -45,7 +45,10 @@ func (c *cluster) supervise(n *node) {
 		case <-c.closing:
 			return
 		}
-		c.update(func() { n.process, n.serving = nil, false })
+		c.update(func() {
+			n.process = nil
+			n.serving = false
+		})
 		if err := p.Err(); err != nil && !c.handleRefusal(n, err) {
 			return
 		}
@@ -64,7 +67,9 @@ func (c *cluster) start(n *node) (p *machine.Process) {
 	}
 	log := c.newLogger(n, func() bool { return !task.Stopped(p.Ended()) })
 	p = n.machine.Start(func(env machine.Env) (io.Closer, error) { return n.launch(env, log) })
-	n.process, n.excused, n.readOnly = p, n.diskFaults > 0, false
+	n.process = p
+	n.excused = n.diskFaults > 0
+	n.readOnly = false
 	c.fire(Start, n)
 	return p
 }
@@ -74,7 +79,9 @@ func (c *cluster) markServing(n *node) {
 	for _, i := range n.outages {
 		c.history.Faults[i].End = max(c.history.Faults[i].End, c.now())
 	}
-	n.serving, n.outages, n.newDamage = true, nil, 0
+	n.serving = true
+	n.outages = nil
+	n.newDamage = 0
 }
 
 // awaitServers waits until all nodes have started.

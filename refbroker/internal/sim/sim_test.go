@@ -35,7 +35,8 @@ func TestNoFaults(t *testing.T) {
 			continue
 		}
 		delete(missing, s.Topology.Replication)
-		s.Faults, s.Duration = nil, 8*time.Second
+		s.Faults = nil
+		s.Duration = 8 * time.Second
 		if r := mustPass(t, s); r.Protected == 0 || r.Protected != r.Acknowledged || len(r.Excused) > 0 {
 			t.Errorf("seed %d: %+v, want acknowledged messages, all protected, and no excuses", seed, r.Report)
 		}

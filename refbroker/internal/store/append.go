@@ -75,8 +75,10 @@ func (s *Store) beginAppend(m *protocol.Message, inline bool) (res PutResult) {
 	}
 	s.stageRecords(encodedRecords{bytes: buf.b, hasPropCRC: s.needsPropCRC(m), inline: inline, props: props}, m, &res)
 	if res.Status == PutOK {
-		m.QueueOffset, m.PhysicalOffset = res.QueueOffset, res.PhysicalOffset
-		m.StoreTimestamp, m.StoreSize = res.StoreTimestamp, res.Size
+		m.QueueOffset = res.QueueOffset
+		m.PhysicalOffset = res.PhysicalOffset
+		m.StoreTimestamp = res.StoreTimestamp
+		m.StoreSize = res.Size
 	}
 	return res
 }
@@ -122,7 +124,8 @@ func (s *Store) BeginAppendBatch(ms []protocol.Message) (res PutResult) {
 
 func fillBatch(ms []protocol.Message, res *PutResult) {
 	for i := range ms {
-		ms[i].QueueOffset, ms[i].PhysicalOffset = res.QueueOffset+int64(i), res.Offsets[i]
+		ms[i].QueueOffset = res.QueueOffset + int64(i)
+		ms[i].PhysicalOffset = res.Offsets[i]
 		ms[i].StoreTimestamp = res.StoreTimestamp
 		end := res.End
 		if i+1 < len(ms) {
@@ -242,7 +245,8 @@ func (s *Store) FinishAppend(res *PutResult) {
 		return
 	}
 	g := res.batch
-	res.batch, res.Pending = nil, res.needsFlush
+	res.batch = nil
+	res.Pending = res.needsFlush
 	if g == nil {
 		return // with transientStorePoolEnable, being in memory is enough
 	}

@@ -65,7 +65,8 @@ func TestBatch(t *testing.T) {
 		}
 		res := s.appendBatch(batch)
 		equal(t, []any{res.Status, res.Count, res.QueueOffset, len(res.Offsets)}, []any{PutOK, 10, int64(10 * n), 10})
-		first, last := res.Offsets[0], res.Offsets[9]
+		first := res.Offsets[0]
+		last := res.Offsets[9]
 		if first/cfg.MappedFileSizeCommitLog != (res.End-1)/cfg.MappedFileSizeCommitLog {
 			t.Errorf("batch from %d to %d lies in two files", first, res.End)
 		}
@@ -95,7 +96,10 @@ func TestRecordKeepsItsFields(t *testing.T) {
 	for _, host := range []string{"10.0.0.1:1", "[2001:db8::5]:65535"} {
 		for _, store := range []string{"", "192.168.0.9:10911", "[::1]:10911"} {
 			m := message("T", 0, "body", "a", "b")
-			m.Flag, m.ReconsumeTimes, m.PreparedTransactionOffset, m.BornHost = -7, 3, 99, netip.MustParseAddrPort(host)
+			m.Flag = -7
+			m.ReconsumeTimes = 3
+			m.PreparedTransactionOffset = 99
+			m.BornHost = netip.MustParseAddrPort(host)
 			want := testHost
 			if store != "" {
 				want = netip.MustParseAddrPort(store)
@@ -157,7 +161,9 @@ func TestAppendAllocatesNothing(t *testing.T) {
 		t.Skip("the race detector drops pooled buffers")
 	}
 	cfg := smallConfig(storetest.TempDir(t))
-	cfg.MappedFileSizeCommitLog, cfg.MappedFileSizeConsumeQueue, cfg.MaxIndexNum = 64<<20, 1<<20, 100_000
+	cfg.MappedFileSizeCommitLog = 64 << 20
+	cfg.MappedFileSizeConsumeQueue = 1 << 20
+	cfg.MaxIndexNum = 100_000
 	s := open(t, cfg, Options{})
 	m := message("T", 0, strings.Repeat("x", 1024), protocol.PropKeys, "key", protocol.PropTags, "tag")
 	m.StoreHost = testHost
@@ -183,7 +189,8 @@ func (s *testStore) lightQueueBodies(name string) (bodies []string) {
 			if err != nil {
 				s.t.Fatal(err)
 			}
-			bodies, b = append(bodies, string(m.Body)), b[n:]
+			bodies = append(bodies, string(m.Body))
+			b = b[n:]
 		}
 	}
 	return bodies
@@ -193,7 +200,8 @@ func (s *testStore) lightQueueBodies(name string) (bodies []string) {
 func TestLightQueues(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
-	cfg.EnableLmq, cfg.EnableMultiDispatch = true, true
+	cfg.EnableLmq = true
+	cfg.EnableMultiDispatch = true
 	s := open(t, cfg, Options{})
 	put := func(names string, want string) {
 		m := message("T", 1, "to "+names, protocol.PropInnerMultiDispatch, names, protocol.PropInnerMultiQueueOff, "9")
@@ -219,7 +227,8 @@ func TestLightQueues(t *testing.T) {
 	}
 	check(s)
 	killed := cfg
-	killed.StorePathRootDir, killed.StorePathCommitLog = killImage(t, cfg), ""
+	killed.StorePathRootDir = killImage(t, cfg)
+	killed.StorePathCommitLog = ""
 	again := open(t, killed, Options{})
 	check(again)
 	m := message("T", 0, "more", protocol.PropInnerMultiDispatch, "%LMQ%b")
@@ -233,7 +242,8 @@ func TestCopiedLMQOffsets(t *testing.T) {
 	t.Parallel()
 	for _, light := range []bool{false, true} {
 		cfg := smallConfig(storetest.TempDir(t))
-		cfg.EnableLmq, cfg.EnableMultiDispatch = light, true
+		cfg.EnableLmq = light
+		cfg.EnableMultiDispatch = true
 		s := open(t, cfg, Options{})
 		s.put(message("%LMQ%a", 0, "one"), message("%LMQ%a", 0, "two"))
 		m := message("T", 0, "x", protocol.PropInnerMultiDispatch, "%LMQ%a", protocol.PropInnerMultiQueueOff, "0")

@@ -21,7 +21,8 @@ func benchStore(b *testing.B, mode string) *Store {
 func benchStoreOn(b *testing.B, mode string, fsys vfs.FS) *Store {
 	b.Helper()
 	cfg := DefaultConfig()
-	cfg.StorePathRootDir, cfg.FlushDiskType = b.TempDir(), mode
+	cfg.StorePathRootDir = b.TempDir()
+	cfg.FlushDiskType = mode
 	s, err := Open(cfg, Options{FS: fsys, Host: testHost, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		b.Fatal(err)
@@ -57,7 +58,8 @@ func BenchmarkAppend(b *testing.B) {
 				var wait sync.WaitGroup
 				for g := range senders {
 					wait.Go(func() {
-						m, w := benchMessage(g%8), make(wakeUp, 1)
+						m := benchMessage(g % 8)
+						w := make(wakeUp, 1)
 						for left.Add(-1) >= 0 {
 							if res := s.Append(m); res.Pending {
 								s.AwaitFlush(res.End, w)

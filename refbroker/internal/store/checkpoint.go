@@ -57,7 +57,8 @@ func (t checkpointData) durableOffset() int64 { return min(t.logOffset, t.queueO
 
 // clampOffsets lowers the durable offsets to the end of the log and to the dispatched offset.
 func (t *checkpointData) clampOffsets(log, units int64) {
-	t.logOffset, t.queueOffset = min(t.logOffset, log), min(t.queueOffset, units)
+	t.logOffset = min(t.logOffset, log)
+	t.queueOffset = min(t.queueOffset, units)
 }
 
 func (t *checkpointData) encode() []byte {
@@ -85,7 +86,8 @@ func (t *checkpointData) decode(b []byte) {
 	for i, p := range t.fields() {
 		*p = int64(binary.BigEndian.Uint64(b[8*i:]))
 	}
-	t.logOffset, t.queueOffset = unknownOffset, unknownOffset
+	t.logOffset = unknownOffset
+	t.queueOffset = unknownOffset
 	ours := b[offsetsAt:]
 	if binary.BigEndian.Uint32(ours[60:]) != crc32.ChecksumIEEE(ours[:60]) {
 		t.damaged = !bytes.Equal(ours, zeros[:offsetsSize])
@@ -170,7 +172,8 @@ func (c *checkpoint) openFile(fsys vfs.FS, path string) (content []byte, truncat
 	if err != nil {
 		return nil, false, fmt.Errorf("open checkpoint: %w", err)
 	}
-	c.files, content = append(c.files, file), make([]byte, offsetsAt+offsetsSize)
+	c.files = append(c.files, file)
+	content = make([]byte, offsetsAt+offsetsSize)
 	size, err := file.Size()
 	if err == nil && size < checkpointSize {
 		err = file.Truncate(checkpointSize)

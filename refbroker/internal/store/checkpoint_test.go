@@ -45,7 +45,8 @@ func corruptMagic(t *testing.T, disk *vfstest.Disk, size, phys int64) {
 func TestDamagedLastRecordOfAnIdleQueue(t *testing.T) {
 	t.Parallel()
 	for _, stop := range []bool{true, false} {
-		disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
+		disk := vfstest.NewDisk(1, 0)
+		cfg := smallConfig("/store")
 		s := openWithoutLoops(t, disk, cfg)
 		idle := message("T", 0, "b", protocol.PropKeys, "k")
 		s.put(message("T", 0, "a", protocol.PropKeys, "k"), idle)
@@ -69,9 +70,11 @@ func TestDamagedLastRecordOfAnIdleQueue(t *testing.T) {
 // TestDamagedRecordBeforeWhatIsReplayed: the messages after it keep their offsets.
 func TestDamagedRecordBeforeWhatIsReplayed(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
+	disk := vfstest.NewDisk(1, 0)
+	cfg := smallConfig("/store")
 	s := openWithoutLoops(t, disk, cfg)
-	size, n := s.LogFileSize(), int64(0)
+	size := s.LogFileSize()
+	n := int64(0)
 	var last *protocol.Message
 	for ; s.MaxPhysical() < 2*size+3000; n++ {
 		m := message("T", 0, fmt.Sprint("m", n), protocol.PropKeys, "k")
@@ -136,10 +139,13 @@ func TestPartialRecordDoesNotReappear(t *testing.T) {
 func TestConcurrentSyncFailure(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(8) {
-		disk, cfg := vfstest.NewDisk(seed, 0), smallConfig("/store")
+		disk := vfstest.NewDisk(seed, 0)
+		cfg := smallConfig("/store")
 		cfg.MessageIndexEnable = false
 		var s *testStore
-		begun, beside, failed := false, false, false
+		begun := false
+		beside := false
+		failed := false
 		fsys := vfstest.Inject(disk, func(op vfstest.Op, path string) error {
 			b := strings.Contains(path, "/consumequeue/B/")
 			switch {
@@ -203,7 +209,8 @@ func TestCrashWhereAFileBegins(t *testing.T) {
 func TestSecondCrash(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig("/store")
-	cfg.MappedFileSizeConsumeQueue, cfg.MaxIndexNum = 2000*cqUnitSize, 5000
+	cfg.MappedFileSizeConsumeQueue = 2000 * cqUnitSize
+	cfg.MaxIndexNum = 5000
 	whole := 0
 	for seed := uint64(0); seed < 50; seed += stride {
 		disk := vfstest.NewDisk(seed, 0)
@@ -230,7 +237,8 @@ func TestSecondCrash(t *testing.T) {
 // key is still found.
 func TestTornIndexEntry(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
+	disk := vfstest.NewDisk(1, 0)
+	cfg := smallConfig("/store")
 	cfg.MaxHashSlotNum = 111
 	s := openWithoutLoops(t, disk, cfg)
 	s.put(message("T", 0, "no key")) // else the rest of the entry is zero too
@@ -251,7 +259,8 @@ func TestTornIndexEntry(t *testing.T) {
 // TestDamagedHeaderOfAnOlderIndexFile: its keys are still found.
 func TestDamagedHeaderOfAnOlderIndexFile(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
+	disk := vfstest.NewDisk(1, 0)
+	cfg := smallConfig("/store")
 	cfg.MaxIndexNum = 50
 	s := openWithoutLoops(t, disk, cfg)
 	for i := range 120 {

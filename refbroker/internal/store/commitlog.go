@@ -321,7 +321,9 @@ func (l *commitLog) startSpares(stop <-chan struct{}, done *sync.WaitGroup) {
 	defer l.mu.Unlock()
 	l.stagedOffset = l.writeOffset.Load()
 	l.writeTime.Store(l.storeTime)
-	l.spare, l.spareRequests, l.stopped = make(chan *segment, 1), make(chan int64, 1), stop
+	l.spare = make(chan *segment, 1)
+	l.spareRequests = make(chan int64, 1)
+	l.stopped = stop
 	l.sparePending = true
 	base := l.writeOffset.Load()
 	if files := *l.files.Load(); len(files) > 0 {

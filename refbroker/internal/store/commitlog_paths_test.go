@@ -28,7 +28,8 @@ func TestLogPathOfAFile(t *testing.T) {
 		{"full but for the read-only", "/a,/b", "/b", []string{"/a"}, []string{"/a", "/a"}},
 	} {
 		cfg := DefaultConfig()
-		cfg.StorePathCommitLog, cfg.ReadOnlyCommitLogStorePaths = row.write, row.read
+		cfg.StorePathCommitLog = row.write
+		cfg.ReadOnlyCommitLogStorePaths = row.read
 		p := newLogPaths(&cfg)
 		p.full.Store(&row.full)
 		var got []string
@@ -58,7 +59,9 @@ func equalStrings(a, b []string) bool {
 func TestLogOfSeveralPaths(t *testing.T) {
 	t.Parallel()
 	dir := storetest.TempDir(t)
-	a, b, c := filepath.Join(dir, "a"), filepath.Join(dir, "b"), filepath.Join(dir, "c")
+	a := filepath.Join(dir, "a")
+	b := filepath.Join(dir, "b")
+	c := filepath.Join(dir, "c")
 	cfg := tailConfig(filepath.Join(dir, "store"))
 	cfg.StorePathCommitLog = b + "," + a
 	s := open(t, cfg, Options{FirstCleanDelay: time.Hour})
@@ -85,7 +88,8 @@ func TestLogOfSeveralPaths(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	cfg.StorePathCommitLog, cfg.ReadOnlyCommitLogStorePaths = c, a+","+b
+	cfg.StorePathCommitLog = c
+	cfg.ReadOnlyCommitLogStorePaths = a + "," + b
 	again := open(t, cfg, Options{FirstCleanDelay: time.Hour})
 	have = len(*again.log.files.Load())
 	fill(again)

@@ -83,7 +83,8 @@ func TestPreallocation(t *testing.T) {
 	for _, mode := range []string{SyncFlush, AsyncFlush} {
 		var writes atomic.Int64
 		cfg := smallConfig(storetest.TempDir(t))
-		cfg.FlushDiskType, cfg.MappedFileSizeCommitLog = mode, preallocChunk*5/4
+		cfg.FlushDiskType = mode
+		cfg.MappedFileSizeCommitLog = preallocChunk * 5 / 4
 		s := open(t, cfg, Options{FS: preallocWrites(&writes, never)})
 		s.put(message("T", 0, "first"))
 		first := (*s.log.files.Load())[0].path
@@ -131,7 +132,8 @@ func TestPreallocationOnFullDisk(t *testing.T) {
 	var writes atomic.Int64
 	var log preallocLog
 	cfg := smallConfig(storetest.TempDir(t))
-	cfg.FlushDiskType, cfg.MappedFileSizeCommitLog = SyncFlush, 1<<20
+	cfg.FlushDiskType = SyncFlush
+	cfg.MappedFileSizeCommitLog = 1 << 20
 	full := func() error { return &os.PathError{Op: "write", Path: "commitlog", Err: syscall.ENOSPC} }
 	s := open(t, cfg, Options{FS: preallocWrites(&writes, full), Log: slog.New(&log)})
 	for i := range 20 {

@@ -153,7 +153,8 @@ func (f *segment) storeTimeAt(phys int64) (t int64, ok bool) {
 // touch verifies that the part of a physical range that lies in this segment can be read through the mapping;
 // see vfs.Touch.
 func (f *segment) touch(from, to int64) error {
-	from, to = max(from, f.base), min(to, f.end())
+	from = max(from, f.base)
+	to = min(to, f.end())
 	if from >= to {
 		return nil
 	}
@@ -278,7 +279,8 @@ func restoreSequence(fsys vfs.FS, size int64, dirs []string, from, to int64, dir
 		return nil, nil
 	}
 	bases := slices.Sorted(maps.Keys(paths))
-	from, to = min(from, bases[0]), max(to, bases[len(bases)-1]+1)
+	from = min(from, bases[0])
+	to = max(to, bases[len(bases)-1]+1)
 	if (to-from)/size-int64(len(bases)) > maxRestoredFiles {
 		return nil, nil
 	}
@@ -293,7 +295,8 @@ func restoreSequence(fsys vfs.FS, size int64, dirs []string, from, to int64, dir
 		}
 		have, err := file.Size()
 		if err == nil {
-			missing, err = append(missing, base+have), errors.Join(file.Truncate(size), file.Sync(), fsys.SyncDir(filepath.Dir(path)))
+			missing = append(missing, base+have)
+			err = errors.Join(file.Truncate(size), file.Sync(), fsys.SyncDir(filepath.Dir(path)))
 		}
 		if err := errors.Join(err, file.Close()); err != nil {
 			return nil, err

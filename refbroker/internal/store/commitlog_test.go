@@ -165,7 +165,8 @@ func (c *trial) skewClock() {
 func clocked(t *testing.T, disk *vfstest.Disk, index bool, at time.Time) *testStore {
 	cfg := smallConfig("/store")
 	cfg.MessageIndexEnable = index
-	cfg.MappedFileSizeConsumeQueue, cfg.MaxIndexNum = 2000*cqUnitSize, 5000
+	cfg.MappedFileSizeConsumeQueue = 2000 * cqUnitSize
+	cfg.MaxIndexNum = 5000
 	s, err := Open(cfg, Options{FS: disk, Host: testHost, Log: slog.New(slog.DiscardHandler)})
 	must(t, err)
 	s.log.clock = func() time.Time { return at }
@@ -195,7 +196,8 @@ func TestSlaveCrashWithClockSkew(t *testing.T) {
 	log, ends := masterLog(t, now.Add(-48*time.Hour), 200)
 	for seed := uint64(0); seed < 40; seed += stride {
 		r := rand.New(rand.NewPCG(seed, 1))
-		disk, index := vfstest.NewDisk(seed, 0), seed%2 == 0
+		disk := vfstest.NewDisk(seed, 0)
+		index := seed%2 == 0
 		s := clocked(t, disk, index, now)
 		s.put(message("T", 0, "lost"))
 		s.dispatcher.drain(context.Background())
@@ -224,7 +226,8 @@ func TestSlaveCrashWithClockSkew(t *testing.T) {
 			disk.Kill()
 		}
 		s = clocked(t, disk, index, now)
-		end, want := s.MaxPhysical(), int64(0)
+		end := s.MaxPhysical()
+		want := int64(0)
 		for _, e := range ends {
 			if e <= end {
 				want++

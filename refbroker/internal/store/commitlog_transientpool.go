@@ -135,6 +135,7 @@ func (s *Store) commitDue(minPages int64) bool {
 	l := s.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	from, to := l.writeOffset.Load(), l.stagedOffset
+	from := l.writeOffset.Load()
+	to := l.stagedOffset
 	return to > from && (minPages <= 0 || to>>12-from>>12 >= minPages || from/l.fileSize != to/l.fileSize)
 }

@@ -22,7 +22,8 @@ func poolConfig(t *testing.T) Config {
 // quietPool never commits in the background.
 func quietPool(t *testing.T) Config {
 	cfg := poolConfig(t)
-	cfg.CommitIntervalCommitLog, cfg.WakeCommitWhenPutMessage = 3_600_000, false
+	cfg.CommitIntervalCommitLog = 3_600_000
+	cfg.WakeCommitWhenPutMessage = false
 	return cfg
 }
 
@@ -118,7 +119,8 @@ func TestPoolIntervals(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				cfg := poolConfig(t)
-				cfg.CommitCommitLogThoroughInterval, cfg.WakeCommitWhenPutMessage = row.thorough, row.wake
+				cfg.CommitCommitLogThoroughInterval = row.thorough
+				cfg.WakeCommitWhenPutMessage = row.wake
 				cfg.CommitCommitLogLeastPages = 1
 				s := open(t, cfg, Options{})
 				time.Sleep(50 * time.Millisecond) // the first thorough commit was at the start
@@ -148,7 +150,8 @@ func TestFreeBuffers(t *testing.T) {
 		t.Run(fmt.Sprint("fastFail ", fast), func(t *testing.T) {
 			t.Parallel()
 			cfg := quietPool(t)
-			cfg.TransientStorePoolSize, cfg.FastFailIfNoBufferInStorePool = 3, fast
+			cfg.TransientStorePoolSize = 3
+			cfg.FastFailIfNoBufferInStorePool = fast
 			s := openPool(t, cfg, Options{})
 			equal(t, s.FreeBuffers() > 0, true)
 			want := s.inMemory(20, 1000) // more than one file of 16 KiB

@@ -234,7 +234,8 @@ func (c *compaction) ingest(q *queue) (more bool, err error) {
 
 // ingestFromLog copies messages from the commit log, starting at unit n.
 func (c *compaction) ingestFromLog(q *queue, compacted *compact.Log, n int64) (more bool, err error) {
-	limit, bytes := min(c.s.ConfirmOffset(), c.s.log.flushed.Load()), int64(0)
+	limit := min(c.s.ConfirmOffset(), c.s.log.flushed.Load())
+	bytes := int64(0)
 	for ; n < q.end.Load() && bytes < roundBytes; n++ {
 		u, err := q.unit(n)
 		if err != nil {
@@ -406,7 +407,10 @@ func (s *Store) getCompacted(q *GetQuery, cq *queue, res *GetResult) bool {
 	if q.MaxBytes > 0 {
 		bytes = min(bytes, int64(max(q.MaxBytes, 100)))
 	}
-	res.Min, res.Max, res.Next, res.Status = cq.firstReadable(), cq.max.Load(), q.Offset, NoMatchedMessage
+	res.Min = cq.firstReadable()
+	res.Max = cq.max.Load()
+	res.Next = q.Offset
+	res.Status = NoMatchedMessage
 	records, next, err := compacted.Read(q.Offset, min(q.MaxMessages, s.settings().MaxTransferCountOnMessageInMemory), bytes)
 	if err != nil {
 		s.logger.Error("messages of a compacted topic cannot be read, so their consumers are stalled",

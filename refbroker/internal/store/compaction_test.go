@@ -28,7 +28,8 @@ func compactedStore(t *testing.T, dir string) *testStore {
 
 func compactedConfig(dir string) Config {
 	cfg := smallConfig(dir)
-	cfg.CompactionMappedFileSize, cfg.CompactionCqMappedFileSize = 1, 12*bcqUnitSize
+	cfg.CompactionMappedFileSize = 1
+	cfg.CompactionCqMappedFileSize = 12 * bcqUnitSize
 	return cfg
 }
 
@@ -118,7 +119,8 @@ func (s *testStore) checkNewestValues() (count int) {
 // even after the log has expired and the store was opened again.
 func TestCompaction(t *testing.T) {
 	t.Parallel()
-	dir, ctx := storetest.TempDir(t), context.Background()
+	dir := storetest.TempDir(t)
+	ctx := context.Background()
 	s := compactedStore(t, dir)
 	s.put(message("other", 0, "first"))
 	s.putKeyUpdates(1)
@@ -130,7 +132,8 @@ func TestCompaction(t *testing.T) {
 		taken = compacted.Next()
 	}
 	first, _, _, _ := s.ConsumeQueueUnit("C", 0, taken)
-	needed, mayExpire := s.compaction.minNeededOffset(), len(s.cleaner.readDiskState().ages)
+	needed := s.compaction.minNeededOffset()
+	mayExpire := len(s.cleaner.readDiskState().ages)
 	q.compactMu.Unlock()
 	equal(t, needed, first)
 	equal(t, mayExpire, 0)
@@ -196,7 +199,8 @@ func (s *testStore) newReplica(t *testing.T, meanwhile func(r *testStore, offset
 // TestCompactionFollowsQueue: messages of a truncated queue or a deleted topic do not come back.
 func TestCompactionFollowsQueue(t *testing.T) {
 	t.Parallel()
-	s, ctx := compactedStore(t, storetest.TempDir(t)), context.Background()
+	s := compactedStore(t, storetest.TempDir(t))
+	ctx := context.Background()
 	s.putKeyUpdates(60)
 	s.compaction.ingestAll(ctx)
 	q := s.queues.find("C", 0)
@@ -283,7 +287,8 @@ func TestCompactedUnconfirmed(t *testing.T) {
 	for range 20 {
 		master.put(message("C", 0, "never confirmed", protocol.PropKeys, "k"))
 	}
-	cfg, opt := compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: onlyTopicC, RequireConfirm: true}
+	cfg := compactedConfig(storetest.TempDir(t))
+	opt := Options{CompactedTopics: onlyTopicC, RequireConfirm: true}
 	s := open(t, cfg, opt)
 	must(t, s.BecomeSlave())
 	s.SetConfirmOffset(confirmed)

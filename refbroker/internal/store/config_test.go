@@ -12,7 +12,10 @@ func TestConfigCheck(t *testing.T) {
 		{"defaults", func(c *Config) {}, true},
 		{"no root", func(c *Config) { c.StorePathRootDir = "" }, false},
 		{"comma in the root", func(c *Config) { c.StorePathRootDir = "/some,where" }, false},
-		{"comma in the root, log elsewhere", func(c *Config) { c.StorePathRootDir, c.StorePathCommitLog = "/some,where", "/log" }, true},
+		{"comma in the root, log elsewhere", func(c *Config) {
+			c.StorePathRootDir = "/some,where"
+			c.StorePathCommitLog = "/log"
+		}, true},
 		{"unknown flush", func(c *Config) { c.FlushDiskType = "LAZY" }, false},
 		{"tiny log file", func(c *Config) { c.MappedFileSizeCommitLog = 100 }, false},
 		{"no queue file", func(c *Config) { c.MappedFileSizeConsumeQueue = 0 }, false},
@@ -30,7 +33,8 @@ func TestConfigCheck(t *testing.T) {
 		}
 	}
 	c := DefaultConfig()
-	c.StorePathRootDir, c.MappedFileSizeConsumeQueue = "/a", 61
+	c.StorePathRootDir = "/a"
+	c.MappedFileSizeConsumeQueue = 61
 	if err := c.Check(); err != nil || c.MappedFileSizeConsumeQueue != 80 || c.StorePathCommitLog != "/a/commitlog" {
 		t.Errorf("%+v %v", c, err)
 	}

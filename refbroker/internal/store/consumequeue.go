@@ -83,7 +83,8 @@ func (q *queue) setEnd(end int64) error {
 	q.end.Store(end)
 	q.pending = q.pending[:0]
 	first := q.firstUnit()
-	top, bottom := end, min(max(q.min.Load(), first), end)
+	top := end
+	bottom := min(max(q.min.Load(), first), end)
 	switch {
 	case !q.kind.batch:
 	case end <= first:
@@ -97,7 +98,8 @@ func (q *queue) setEnd(end int64) error {
 		if err != nil {
 			return err
 		}
-		top, bottom = last.nextOffset(), min(max(q.min.Load(), u.base), last.nextOffset())
+		top = last.nextOffset()
+		bottom = min(max(q.min.Load(), u.base), last.nextOffset())
 	}
 	q.max.Store(top)
 	q.pendingMax = top
@@ -170,7 +172,8 @@ func (q *queue) truncateCompacted() error {
 // on. If the last unit is valid and before that offset, nothing is removed.
 func (q *queue) truncateFromPhys(phys int64) error {
 	out := func(u unit) bool { return !u.valid() || !u.blank() && u.phys >= phys }
-	first, end := q.firstUnit(), q.end.Load()
+	first := q.firstUnit()
+	end := q.end.Load()
 	n := end
 	if end > first {
 		last, err := q.unit(end - 1)
@@ -685,7 +688,9 @@ func (q *queue) baseByTime(ms int64, upper bool) (int64, error) {
 
 // fileByTime returns the unit range of the file to search.
 func (q *queue) fileByTime(ms int64) (from, to int64, err error) {
-	first, end, per := q.firstUnit(), q.end.Load(), q.unitsPerFile()
+	first := q.firstUnit()
+	end := q.end.Load()
+	per := q.unitsPerFile()
 	files := int((end - first + per - 1) / per)
 	k := sort.Search(files, func(i int) bool {
 		if err != nil {

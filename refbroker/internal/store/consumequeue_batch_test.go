@@ -61,7 +61,8 @@ func (s *testStore) putBatches(records int) (bases []int64) {
 // records returns the queue offsets of what Get finds from an offset on.
 func (s *testStore) records(offset int64, q GetQuery) (bases []int64, res GetResult) {
 	s.t.Helper()
-	q.Topic, q.Offset = "Batch", offset
+	q.Topic = "Batch"
+	q.Offset = offset
 	s.Get(q, &res)
 	for _, b := range res.Segments {
 		for len(b) > 0 {

@@ -15,7 +15,8 @@ import (
 
 func extConfig(dir string) Config {
 	cfg := smallConfig(dir)
-	cfg.EnableConsumeQueueExt, cfg.EnableCalcFilterBitMap = true, true
+	cfg.EnableConsumeQueueExt = true
+	cfg.EnableCalcFilterBitMap = true
 	cfg.MappedFileSizeConsumeQueueExt = 1000
 	return cfg
 }
@@ -88,7 +89,8 @@ func TestExtension(t *testing.T) {
 	s.checkFilterInput(200)
 	s.checkExtension(200)
 	killed := cfg
-	killed.StorePathRootDir, killed.StorePathCommitLog = killImage(t, cfg), ""
+	killed.StorePathRootDir = killImage(t, cfg)
+	killed.StorePathCommitLog = ""
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +154,8 @@ func TestExtensionLost(t *testing.T) {
 	s := open(t, cfg, Options{BitMap: bitsOf})
 	s.putExt(0, 100)
 	killed := cfg
-	killed.StorePathRootDir, killed.StorePathCommitLog = killImage(t, cfg), ""
+	killed.StorePathRootDir = killImage(t, cfg)
+	killed.StorePathCommitLog = ""
 	first := filepath.Join("consumequeue_ext/T/0", fileName(0))
 	for _, dir := range []string{cfg.StorePathRootDir, killed.StorePathRootDir} {
 		f, err := os.OpenFile(filepath.Join(dir, first), os.O_RDWR, 0)

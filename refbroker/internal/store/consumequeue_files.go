@@ -102,7 +102,9 @@ func (k *queueKind) decode(b []byte, n int64, u *unit) {
 	u.size = int32(binary.BigEndian.Uint32(b[8:]))
 	u.tags = int64(binary.BigEndian.Uint64(b[12:]))
 	if !k.batch {
-		u.time, u.base, u.count = 0, n, 1
+		u.time = 0
+		u.base = n
+		u.count = 1
 		return
 	}
 	u.time = int64(binary.BigEndian.Uint64(b[20:]))
@@ -360,7 +362,8 @@ func (u *unitFiles) syncLastFile() error {
 	if err := u.open(u.files[n-1]); err != nil {
 		return err
 	}
-	synced, named := u.files[n-1].file.Sync(), u.fs.SyncDir(u.dir)
+	synced := u.files[n-1].file.Sync()
+	named := u.fs.SyncDir(u.dir)
 	if err := errors.Join(synced, named); err != nil {
 		u.onSyncError(fmt.Errorf("flush consume queue: %w", err))
 	}
@@ -486,7 +489,8 @@ func (u *unitFiles) needsSync(to int64, leastPages int) bool {
 // sync makes the units before unit to durable, except for the units in the tail. It does nothing unless needsSync reports enough
 // dirty pages. It adds the directories of new files to dirs, for the caller to sync.
 func (u *unitFiles) sync(to int64, leastPages int, dirs *dirSet) error {
-	from, to := u.synced.Load(), min(to, u.firstUnwritten())
+	from := u.synced.Load()
+	to = min(to, u.firstUnwritten())
 	if !u.needsSync(to, leastPages) {
 		return nil
 	}
@@ -623,7 +627,8 @@ func (o *openFiles) remove(f *cqFile) {
 
 func (o *openFiles) removeLocked(f *cqFile) {
 	last := o.files[len(o.files)-1]
-	o.files[f.slot], last.slot = last, f.slot
+	o.files[f.slot] = last
+	last.slot = f.slot
 	o.files[len(o.files)-1] = nil
 	o.files = o.files[:len(o.files)-1]
 }

@@ -109,7 +109,9 @@ func TestCrashDuringRebuild(t *testing.T) {
 
 func crashRebuilding(t *testing.T, dirName string, power bool) {
 	c := newTrial(1)
-	c.cfg.FlushDiskType, c.cfg.MaxIndexNum, c.cfg.MaxHashSlotNum = SyncFlush, 1000, 10
+	c.cfg.FlushDiskType = SyncFlush
+	c.cfg.MaxIndexNum = 1000
+	c.cfg.MaxHashSlotNum = 10
 	must(t, errors.Join(c.open(), c.runToShutdown()))
 	must(t, errors.Join(vfs.RemoveAll(c.disk, "/store/"+dirName), c.disk.SyncDir("/store")))
 	stopped := c.disk

@@ -157,9 +157,12 @@ func (q *queue) dirIn(root string) string {
 }
 
 func (t *queueTable) initFiles(u *unitFiles, dir string, q *queue, unitSize, fileSize int64) {
-	u.fs, u.opened, u.onSyncError = t.fs, t.opened, t.onSyncError
+	u.fs = t.fs
+	u.opened = t.opened
+	u.onSyncError = t.onSyncError
 	u.dir = q.dirIn(dir)
-	u.unitSize, u.fileSize = unitSize, fileSize
+	u.unitSize = unitSize
+	u.fileSize = fileSize
 }
 
 // load loads the queues that have a directory. As in Java, it ignores other names.
@@ -497,7 +500,10 @@ func (s *Store) RebuildQueues(topic string) error {
 // rebuildQueues is called with flushMu and the dispatch lock held.
 func (s *Store) rebuildQueues(kind *queueKind, wrong []*queue) error {
 	// After a crash before the new queues are durable, recovery must replay the whole log.
-	s.checkpoint.update(func(t *checkpointData) { t.queueTime, t.queueOffset = 0, 0 })
+	s.checkpoint.update(func(t *checkpointData) {
+		t.queueTime = 0
+		t.queueOffset = 0
+	})
 	if err := s.checkpoint.write(); err != nil {
 		return err
 	}

@@ -30,7 +30,9 @@ func isQueueWrite(op vfstest.Op, path string) bool {
 func TestTailSavesWrites(t *testing.T) {
 	t.Parallel()
 	for queues, want := range map[int64]int{1: 3, 100_000: 75, 1_000_000: 300} {
-		disk, cfg, writes := vfstest.NewDisk(1, 0), smallConfig("/store"), 0
+		disk := vfstest.NewDisk(1, 0)
+		cfg := smallConfig("/store")
+		writes := 0
 		cfg.MappedFileSizeConsumeQueue = 1000 * cqUnitSize
 		s := openWithoutLoops(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
 			if isQueueWrite(op, path) {
@@ -53,7 +55,9 @@ func TestTailSavesWrites(t *testing.T) {
 // TestCheckpointWaitsForTail: a tail that cannot be written holds the checkpoint back, and is not fatal.
 func TestCheckpointWaitsForTail(t *testing.T) {
 	t.Parallel()
-	disk, cfg, broken := vfstest.NewDisk(1, 0), smallConfig("/store"), false
+	disk := vfstest.NewDisk(1, 0)
+	cfg := smallConfig("/store")
+	broken := false
 	s := openWithoutLoops(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
 		if broken && isQueueWrite(op, path) {
 			return syscall.EIO
@@ -80,7 +84,8 @@ func TestCheckpointWaitsForTail(t *testing.T) {
 // TestTailIsWrittenBeforeExpiry: a kill must not make a queue reuse the offsets of expired messages.
 func TestTailIsWrittenBeforeExpiry(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
+	disk := vfstest.NewDisk(1, 0)
+	cfg := smallConfig("/store")
 	s := openWithoutLoops(t, disk, cfg)
 	s.putEach(10)
 	for s.MaxPhysical() < s.LogFileSize() {
@@ -95,7 +100,8 @@ func TestTailIsWrittenBeforeExpiry(t *testing.T) {
 // TestTruncateInTail: truncated units are neither read nor written later.
 func TestTruncateInTail(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
+	disk := vfstest.NewDisk(1, 0)
+	cfg := smallConfig("/store")
 	s := openWithoutLoops(t, disk, cfg)
 	bodies := s.putEach(5)
 	end := s.MaxPhysical()

@@ -20,7 +20,8 @@ import (
 // store was opened and closed, even if it could not be started in between.
 func TestStartThatFailed(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
+	disk := vfstest.NewDisk(1, 0)
+	cfg := smallConfig("/store")
 	s := openWithoutLoops(t, disk, cfg)
 	for range 30 { // the log has several files
 		s.put(message("T", 0, strings.Repeat("x", 1000)))
@@ -36,7 +37,8 @@ func TestStartThatFailed(t *testing.T) {
 // TestTornFirstEntryOfAnIndexFile: the entry is checked against the previous file, and rebuilt.
 func TestTornFirstEntryOfAnIndexFile(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
+	disk := vfstest.NewDisk(1, 0)
+	cfg := smallConfig("/store")
 	cfg.MaxIndexNum = 50
 	s := openWithoutLoops(t, disk, cfg)
 	for i := range 60 {
@@ -87,7 +89,8 @@ func TestCheckpointInThePageCache(t *testing.T) {
 		return c
 	}
 	c := open()
-	c.data.logOffset, c.data.queueOffset = 200, 200
+	c.data.logOffset = 200
+	c.data.queueOffset = 200
 	must(t, errors.Join(c.write(), disk.SyncDir("/")))
 	c.data.queueOffset = 100
 	_, err := c.files[1].WriteAt(c.data.encode(), 0)
@@ -105,8 +108,10 @@ func TestQueueFileAfterAFailedSync(t *testing.T) {
 	for _, unasked := range []bool{true, false} { // the system made the file durable, but not its name
 		empty := 0
 		for seed := uint64(0); seed < 120; seed += stride {
-			disk, cfg := vfstest.NewDisk(seed, 0), smallConfig("/store")
-			cfg.EnableConsumeQueueExt, cfg.MappedFileSizeConsumeQueueExt = seed%2 == 0, 1000
+			disk := vfstest.NewDisk(seed, 0)
+			cfg := smallConfig("/store")
+			cfg.EnableConsumeQueueExt = seed%2 == 0
+			cfg.MappedFileSizeConsumeQueueExt = 1000
 			second := "/store/consumequeue/T/0/" + fileName(cfg.MappedFileSizeConsumeQueue)
 			failed := false
 			s := openWithoutLoops(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
@@ -151,7 +156,8 @@ func TestQueueFileAfterAFailedSync(t *testing.T) {
 func TestQueueFileWithoutADurableName(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(0); seed < 200; seed += stride {
-		disk, cfg := vfstest.NewDisk(seed, 0), smallConfig("/store")
+		disk := vfstest.NewDisk(seed, 0)
+		cfg := smallConfig("/store")
 		fails := false
 		s := openWithoutLoops(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
 			if op == vfstest.OpSyncDir && path == "/store/consumequeue/T/0" && fails {
@@ -182,8 +188,10 @@ func TestQueueFileWithoutADurableName(t *testing.T) {
 // TestUnsyncedDirectoryEntry: the next attempt does not assume that it is durable.
 func TestUnsyncedDirectoryEntry(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
-	cfg.EnableConsumeQueueExt, cfg.MappedFileSizeConsumeQueueExt = true, 5000
+	disk := vfstest.NewDisk(1, 0)
+	cfg := smallConfig("/store")
+	cfg.EnableConsumeQueueExt = true
+	cfg.MappedFileSizeConsumeQueueExt = 5000
 	fails := false
 	s := openWithoutLoops(t, vfstest.Inject(disk, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpSyncDir && path == "/store" && fails {

@@ -103,7 +103,8 @@ func (m *model) recovered(s *Store, power bool) error {
 
 // compareLog checks records against what was sent and promised.
 func (m *model) compareLog(s *Store, log []protocol.Message, power bool) error {
-	before, seen := m.log, map[string]bool{}
+	before := m.log
+	seen := map[string]bool{}
 	m.log = nil
 	for i := range log {
 		r := &log[i]
@@ -146,7 +147,10 @@ func (m *model) compareLog(s *Store, log []protocol.Message, power bool) error {
 // sameAs compares a record with the message that was sent.
 func (m *sent) sameAs(r *protocol.Message) error {
 	if m.fate == unknown {
-		m.QueueOffset, m.PhysicalOffset, m.StoreTimestamp, m.StoreSize = r.QueueOffset, r.PhysicalOffset, r.StoreTimestamp, r.StoreSize
+		m.QueueOffset = r.QueueOffset
+		m.PhysicalOffset = r.PhysicalOffset
+		m.StoreTimestamp = r.StoreTimestamp
+		m.StoreSize = r.StoreSize
 	}
 	for _, field := range []struct {
 		name      string
@@ -248,7 +252,8 @@ func readFile(b []byte, at, end, fileSize int64) (log []protocol.Message, next i
 			return nil, at, fmt.Errorf("log has no record at %d: %w", at, err)
 		}
 		m.Body = slices.Clone(m.Body)
-		m.Topic, m.Properties = strings.Clone(m.Topic), strings.Clone(m.Properties)
+		m.Topic = strings.Clone(m.Topic)
+		m.Properties = strings.Clone(m.Properties)
 		log = append(log, m)
 		b, at = b[n:], at+int64(n)
 	}

@@ -9,7 +9,9 @@ import (
 // crashAt reports whether the run ended before its k-th operation.
 func crashAt(mode string, power bool, k int64) (ended bool, err error) {
 	c := newTrial(1) // the same load each time
-	c.cfg.FlushDiskType, c.cfg.MaxIndexNum, c.cfg.MaxHashSlotNum = mode, 20, 10
+	c.cfg.FlushDiskType = mode
+	c.cfg.MaxIndexNum = 20
+	c.cfg.MaxHashSlotNum = 10
 	c.disk.DieAfter(k)
 	if err = c.open(); err == nil {
 		err = c.runToShutdown()

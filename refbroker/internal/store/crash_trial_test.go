@@ -113,7 +113,8 @@ func crashConfig(r *rand.Rand) Config {
 	}
 	cfg.MapperFileSizeBatchConsumeQueue = (3 + r.Int64N(40)) * bcqUnitSize
 	if r.IntN(3) == 0 {
-		cfg.EnableConsumeQueueExt, cfg.EnableCalcFilterBitMap = true, true
+		cfg.EnableConsumeQueueExt = true
+		cfg.EnableCalcFilterBitMap = true
 		cfg.MappedFileSizeConsumeQueueExt = 100 + r.Int64N(5000)
 	}
 	return cfg
@@ -175,7 +176,8 @@ func (c *trial) begin() error {
 		return err
 	}
 	c.logf("recovered %d messages, log %d…%d", len(c.model.log), c.s.log.minOffset(), c.s.log.writeOffset.Load())
-	c.power, c.model.cache = false, true
+	c.power = false
+	c.model.cache = true
 	c.model.recordFlushed(c.s.log.flushed.Load())
 	if c.r.IntN(2) == 0 {
 		return nil
@@ -300,7 +302,8 @@ func (s *Store) startQuiet() error {
 		return err
 	}
 	s.log.stagedOffset = s.log.writeOffset.Load()
-	s.stop, s.started = func() {}, true
+	s.stop = func() {}
+	s.started = true
 	return nil
 }
 
@@ -397,7 +400,9 @@ func (c *trial) appendBatch() {
 			delete(c.model.sent, m.name())
 			break
 		}
-		m.Topic, m.QueueID, m.SysFlag = first.Topic, first.QueueID, first.SysFlag
+		m.Topic = first.Topic
+		m.QueueID = first.QueueID
+		m.SysFlag = first.SysFlag
 		batch = append(batch, m)
 	}
 	messages := make([]protocol.Message, len(batch))
@@ -519,7 +524,8 @@ func (c *trial) losePower() {
 func (c *trial) checkCheckpoint() error {
 	hard := c.disk.Clone()
 	hard.CrashHard()
-	durable, seen := hard.Files(), c.disk.Files()
+	durable := hard.Files()
+	seen := c.disk.Files()
 	b := durable["/store/checkpoint"]
 	if len(b) < checkpointSize {
 		return nil
@@ -534,7 +540,8 @@ func (c *trial) checkCheckpoint() error {
 }
 
 func (c *trial) checkCovered(times *checkpointData, durable, seen map[string][]byte) error {
-	size, trusted := c.cfg.MappedFileSizeCommitLog, max(times.durableOffset(), 0)
+	size := c.cfg.MappedFileSizeCommitLog
+	trusted := max(times.durableOffset(), 0)
 	trusted -= trusted % size
 	byTime := times.durableOffset() == unknownOffset
 	for _, m := range c.model.log {
@@ -552,9 +559,11 @@ func (c *trial) checkCovered(times *checkpointData, durable, seen map[string][]b
 		if !m.plain() || m.PhysicalOffset >= trusted {
 			continue
 		}
-		kind, file := simpleQueue, c.cfg.MappedFileSizeConsumeQueue
+		kind := simpleQueue
+		file := c.cfg.MappedFileSizeConsumeQueue
 		if batchTopic(m.Topic) {
-			kind, file = batchQueue, c.cfg.MapperFileSizeBatchConsumeQueue
+			kind = batchQueue
+			file = c.cfg.MapperFileSizeBatchConsumeQueue
 		}
 		key := queueKey{m.Topic, m.QueueID}
 		unit := units[key] * kind.size

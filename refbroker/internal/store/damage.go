@@ -283,7 +283,10 @@ func addReport[T comparable](d *damageReports, all *[]T, place T) {
 func (d *damageReports) take() (offsets []int64, units []unitNumber) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	offsets, units, d.offsets, d.units = d.offsets, d.units, nil, nil
+	offsets = d.offsets
+	units = d.units
+	d.offsets = nil
+	d.units = nil
 	slices.Sort(offsets)
 	return offsets, units
 }
@@ -301,7 +304,9 @@ func (s *Store) ViewIntact(offset int64, limit int, c *Cursor) (View, error) {
 	if len(v.Bytes) == 0 {
 		return v, nil
 	}
-	f, end, to := v.file, s.log.writeOffset.Load(), offset+int64(len(v.Bytes))
+	f := v.file
+	end := s.log.writeOffset.Load()
+	to := offset + int64(len(v.Bytes))
 	err := vfs.Guard(func() error {
 		if offset < c.from || offset > c.to {
 			for c.from = offset; c.from > f.base && !f.hasHeaderAt(c.from, end); { // recordAround corrects a wrong guess

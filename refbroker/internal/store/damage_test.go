@@ -50,7 +50,8 @@ func damageables(t *testing.T) []damageable {
 
 func (d *damageable) expect(t *testing.T, topic string, m *protocol.Message) {
 	if d.bodies == nil {
-		d.bodies, d.keys = map[queueKey][]string{}, map[[2]string]string{}
+		d.bodies = map[queueKey][]string{}
+		d.keys = map[[2]string]string{}
 	}
 	key := queueKey{topic, m.QueueID}
 	d.bodies[key] = append(d.bodies[key], string(m.Body))

@@ -243,7 +243,8 @@ const freshMillis = 1000
 
 // dispatchRecords dispatches up to one round of records from b, which starts at d.next. It stops at a damaged record.
 func (d *dispatcher) dispatchRecords(ctx context.Context, b []byte) error {
-	start, fresh := d.next, nowMillis()-freshMillis
+	start := d.next
+	fresh := nowMillis() - freshMillis
 	for n := 0; n < roundMessages && len(b) >= blankSize && d.next-start < roundBytes; n++ {
 		if isEndOfFile(b) {
 			if left := d.log.fileSize - d.next%d.log.fileSize; int64(len(b)) >= left && d.log.verify(b, d.next) > 0 {
@@ -331,7 +332,8 @@ func (d *dispatcher) dispatchRecord(ctx context.Context, m *protocol.Message) er
 // dispatchFiller adds a tombstone for the lost message that a filler record replaces, so that the message's queue offset is not
 // used again. It does nothing unless the filler names the next offset of a simple queue.
 func (d *dispatcher) dispatchFiller(ctx context.Context, m *protocol.Message) error {
-	q, u := d.queues.find(m.Topic, m.QueueID), unit{phys: m.PhysicalOffset, size: tombstoneSize, base: m.QueueOffset, count: 1}
+	q := d.queues.find(m.Topic, m.QueueID)
+	u := unit{phys: m.PhysicalOffset, size: tombstoneSize, base: m.QueueOffset, count: 1}
 	if q == nil || q.kind.batch || !q.isNew(u) || u.base != q.pendingEnd() {
 		return nil
 	}
@@ -419,7 +421,8 @@ func (d *dispatcher) addUnit(ctx context.Context, m *protocol.Message, q *queue,
 // multiDispatch adds a record's unit to the queues in INNER_MULTI_DISPATCH. It skips names that are not valid
 // directory names or have no offset.
 func (d *dispatcher) multiDispatch(ctx context.Context, m *protocol.Message, u unit, p *dispatchProps) error {
-	names, offsets := strings.Split(p.multi, lmqSeparator), strings.Split(p.multiOffsets, lmqSeparator)
+	names := strings.Split(p.multi, lmqSeparator)
+	offsets := strings.Split(p.multiOffsets, lmqSeparator)
 	if len(names) != len(offsets) {
 		d.logger.Error("a multi-dispatch record has unequal numbers of queues and offsets",
 			"topic", m.Topic, "at", u.phys, "queues", p.multi, "offsets", p.multiOffsets)
@@ -450,7 +453,8 @@ func (p *dispatchProps) applyInnerBatch(u *unit) {
 	base, err := strconv.ParseInt(p.innerBase, 10, 64)
 	count, err2 := strconv.ParseInt(p.innerNum, 10, 16)
 	if err == nil && err2 == nil {
-		u.base, u.count = base, int32(count)
+		u.base = base
+		u.count = int32(count)
 	}
 }
 

@@ -17,7 +17,8 @@ import (
 func withUnwatchedQueue(t *testing.T, mode string, opt Options, f func(*testing.T, *testStore)) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := smallConfig("/store")
-		cfg.FlushDiskType, cfg.MappedFileSizeCommitLog = mode, 1<<20
+		cfg.FlushDiskType = mode
+		cfg.MappedFileSizeCommitLog = 1 << 20
 		opt.FS = vfstest.NewDisk(1, 0)
 		s := open(t, cfg, opt)
 		equal(t, s.putIsDeferred("first"), false)
@@ -138,7 +139,8 @@ func TestInlineDispatch(t *testing.T) {
 		equal(t, len(arrivals), 1)
 		equal(t, <-arrivals, false)
 
-		first, second := s.BeginAppendInline(message("T", 0, "x")), s.BeginAppendInline(message("T", 0, "x"))
+		first := s.BeginAppendInline(message("T", 0, "x"))
+		second := s.BeginAppendInline(message("T", 0, "x"))
 		s.FinishAppend(&first)
 		s.FinishAppend(&second)
 		synctest.Wait()

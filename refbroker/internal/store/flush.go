@@ -54,7 +54,10 @@ func (f *flusher) syncLog() (int64, error) {
 	if err := f.log.sync(end); err != nil {
 		return 0, err
 	}
-	f.checkpoint.update(func(t *checkpointData) { t.logTime, t.logOffset = storeTime, end })
+	f.checkpoint.update(func(t *checkpointData) {
+		t.logTime = storeTime
+		t.logOffset = end
+	})
 	return end, nil
 }
 
@@ -191,7 +194,8 @@ func (s *Store) flushQueues(full bool) {
 		return
 	}
 	minPages := s.settings().FlushConsumeQueueLeastPages
-	storeTime, dispatched := s.dispatcher.storeTime.Load(), s.dispatcher.offset.Load()
+	storeTime := s.dispatcher.storeTime.Load()
+	dispatched := s.dispatcher.offset.Load()
 	if full {
 		minPages = 0
 		if err := s.queues.writeTails(); err != nil {
@@ -224,7 +228,8 @@ func (s *Store) flushQueues(full bool) {
 		return // a concurrent sync has failed, so the success of the syncs above proves nothing
 	}
 	s.checkpoint.update(func(t *checkpointData) {
-		t.queueTime, t.queueOffset = storeTime, dispatched
+		t.queueTime = storeTime
+		t.queueOffset = dispatched
 		if s.index != nil {
 			t.indexTime = max(t.indexTime, s.index.LastFullTime())
 		}

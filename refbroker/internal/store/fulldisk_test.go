@@ -37,7 +37,9 @@ func onSmallDisk(t *testing.T, mebibytes int) string {
 func smallDiskConfig(dir string) Config {
 	cfg := smallConfig(filepath.Join(dir, "store"))
 	cfg.MappedFileSizeCommitLog = 256 << 10
-	cfg.CleanResourceInterval, cfg.DeleteCommitLogFilesInterval, cfg.DeleteConsumeQueueFilesInterval = 5, 0, 0
+	cfg.CleanResourceInterval = 5
+	cfg.DeleteCommitLogFilesInterval = 0
+	cfg.DeleteConsumeQueueFilesInterval = 0
 	cfg.DeleteWhen = ""
 	return cfg
 }

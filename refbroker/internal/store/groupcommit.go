@@ -91,7 +91,8 @@ func (l *commitLog) stage(e encodedRecords, q *queue, plain bool, res *PutResult
 	}
 	count := 1 + len(e.starts)
 	if e.props != nil {
-		e.bytes, count = e.props.fill(e.bytes, q, plain), e.props.count
+		e.bytes = e.props.fill(e.bytes, q, plain)
+		count = e.props.count
 		n = int64(len(e.bytes))
 	}
 	l.storeTime = l.nextStoreTime(now)
@@ -123,7 +124,8 @@ func (l *commitLog) appendToBatch(g *writeBatch, e encodedRecords, plain bool, r
 	patchOffsets(e, plain, res)
 	l.stagedOffset += int64(len(e.bytes))
 	res.End = l.stagedOffset
-	g.next, g.storeTime = l.stagedOffset, l.storeTime
+	g.next = l.stagedOffset
+	g.storeTime = l.storeTime
 	g.appends++
 	g.messages += int64(res.Count)
 	if l.pool != nil {
@@ -169,11 +171,15 @@ func (l *commitLog) batchFor(f *segment, n int64, began time.Time) *writeBatch {
 	}
 	var g *writeBatch
 	if n := len(l.free); n > 0 {
-		g, l.free = l.free[n-1], l.free[:n-1]
+		g = l.free[n-1]
+		l.free = l.free[:n-1]
 	} else {
 		g = &writeBatch{}
 	}
-	g.file, g.at, g.buf, g.began = f, l.stagedOffset, g.storage[:0], began
+	g.file = f
+	g.at = l.stagedOffset
+	g.buf = g.storage[:0]
+	g.began = began
 	g.direct = n >= directBytes && l.pool == nil
 	g.closed = g.direct
 	l.pending = append(l.pending, g)
@@ -237,7 +243,8 @@ func (l *commitLog) roll() error {
 	g := l.batchFor(last, blankSize, time.Now())
 	g.buf = binary.BigEndian.AppendUint32(g.buf, uint32(last.end()-l.stagedOffset))
 	g.buf = binary.BigEndian.AppendUint32(g.buf, protocol.MagicBlank)
-	g.closed, g.next = true, next.base
+	g.closed = true
+	g.next = next.base
 	l.addSegment(next)
 	l.stagedOffset = next.base
 	return nil
@@ -286,7 +293,8 @@ func (l *commitLog) drain() error {
 // writeFirstBatch makes the caller the leader. It releases mu during the write.
 func (l *commitLog) writeFirstBatch() {
 	g := l.pending[0]
-	g.closed, l.writing = true, true
+	g.closed = true
+	l.writing = true
 	g.refs.Add(1)
 	if l.pool == nil {
 		l.writeStartedAt.Store(nowMillis())

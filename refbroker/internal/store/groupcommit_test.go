@@ -72,7 +72,8 @@ func TestStagedTogetherIsOneWrite(t *testing.T) {
 func TestFollowersShareALeadersWrite(t *testing.T) {
 	t.Parallel()
 	var writes atomic.Int64
-	entered, hold := make(chan struct{}, 1), make(chan struct{})
+	entered := make(chan struct{}, 1)
+	hold := make(chan struct{})
 	s := open(t, smallConfig(storetest.TempDir(t)), Options{FS: logWrites(&writes, func() error {
 		if writes.Load() == 1 {
 			entered <- struct{}{}
@@ -151,7 +152,8 @@ func TestLogOfManySendersOnABadDisk(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	random, mu := rand.New(rand.NewPCG(seed, 1)), sync.Mutex{}
+	random := rand.New(rand.NewPCG(seed, 1))
+	mu := sync.Mutex{}
 	var writes atomic.Int64
 	cfg := smallConfig(storetest.TempDir(t))
 	s := open(t, cfg, Options{FS: logWrites(&writes, func() error {

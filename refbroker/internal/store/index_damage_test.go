@@ -17,7 +17,8 @@ func TestLostIndexFileIsRebuilt(t *testing.T) {
 			for _, killed := range []bool{false, true} {
 				t.Run(fmt.Sprint("file=", file, " size=", size, " killed=", killed), func(t *testing.T) {
 					t.Parallel()
-					disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
+					disk := vfstest.NewDisk(1, 0)
+					cfg := smallConfig("/store")
 					cfg.MaxIndexNum = 50
 					s := openWithoutLoops(t, disk, cfg)
 					for i := range 80 {

@@ -22,7 +22,8 @@ var errBroken = errors.New("the disk broke")
 // failAt reports whether there was a k-th operation.
 func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 	cfg := tailConfig(storetest.TempDir(t))
-	cfg.FlushDiskType, cfg.SyncFlushTimeout = mode, 1000
+	cfg.FlushDiskType = mode
+	cfg.SyncFlushTimeout = 1000
 	var n atomic.Int64
 	var what atomic.Value
 	defer func() {
@@ -138,7 +139,8 @@ func TestFailedFlushIsFinal(t *testing.T) {
 func TestUnflushedIsUnread(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
-	cfg.FlushDiskType, cfg.SyncFlushTimeout = SyncFlush, 20
+	cfg.FlushDiskType = SyncFlush
+	cfg.SyncFlushTimeout = 20
 	hold := make(chan struct{})
 	var holding atomic.Bool
 	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
@@ -165,7 +167,8 @@ func TestGroupCommit(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.FlushDiskType = SyncFlush
-	inSync, hold := make(chan struct{}, 100), make(chan struct{})
+	inSync := make(chan struct{}, 100)
+	hold := make(chan struct{})
 	var holding atomic.Bool
 	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
 		if op == vfstest.OpSync && strings.HasSuffix(path, firstLogFile) && holding.Load() { // the spare is synced too

@@ -15,7 +15,8 @@ import (
 // stop and after a kill.
 func TestJavaOpensOurStore(t *testing.T) {
 	t.Parallel()
-	clean, killed := smallConfig(storetest.TempDir(t)), smallConfig(storetest.TempDir(t))
+	clean := smallConfig(storetest.TempDir(t))
+	killed := smallConfig(storetest.TempDir(t))
 	want := map[string][]string{}
 	var stores []*testStore
 	for _, cfg := range []Config{clean, killed} {
@@ -68,7 +69,8 @@ func TestJavaAndOurChecksums(t *testing.T) {
 	equal(t, batch.Status, PutOK)
 	equal(t, s.checksums(), oracleCount+2)
 	want := s.awaitDispatch().describe()
-	image, theirs := killImage(t, cfg), storetest.TempDir(t)
+	image := killImage(t, cfg)
+	theirs := storetest.TempDir(t)
 	got := java(t, "crc=on", "read="+image, fmt.Sprintf("crash=%s,%d", theirs, oracleCount))
 	equal(t, got[image], want)
 

@@ -115,7 +115,8 @@ func (q *queue) checksum(crc uint32, n, end int64) (uint32, error) {
 		if err != nil {
 			return 0, err
 		}
-		crc, n = crc32.Update(crc, crc32.IEEETable, b), n+int64(len(b))/q.unitSize
+		crc = crc32.Update(crc, crc32.IEEETable, b)
+		n = n + int64(len(b))/q.unitSize
 	}
 	return crc, nil
 }
@@ -176,7 +177,8 @@ func (r *recovery) checkManifest() (int64, error) {
 			"topic", e.Topic, "queue", e.Queue, "file", fileName(e.Base))
 		from = min(from, e.FirstRecord)
 		if q != nil && e.Base < q.firstUnit()*q.unitSize {
-			headless, from = append(headless, q), s.log.minOffset()
+			headless = append(headless, q)
+			from = s.log.minOffset()
 		}
 	}
 	if from == math.MaxInt64 {
@@ -186,7 +188,8 @@ func (r *recovery) checkManifest() (int64, error) {
 		return 0, err
 	}
 	for _, q := range headless {
-		q.maxPhys, q.damage = 0, nil
+		q.maxPhys = 0
+		q.damage = nil
 		if err := q.truncate(0); err != nil {
 			return 0, err
 		}

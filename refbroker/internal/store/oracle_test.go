@@ -30,7 +30,9 @@ var updateGolden = flag.Bool("update", false, "have Java write testdata/java-*.t
 func oracleMessages(n int) []*protocol.Message {
 	var ms []*protocol.Message
 	for i := range n {
-		topic, tag, host := fmt.Sprint("T", i%2), fmt.Sprint("Tag", i%4), "10.1.2.3:4567"
+		topic := fmt.Sprint("T", i%2)
+		tag := fmt.Sprint("Tag", i%4)
+		host := "10.1.2.3:4567"
 		if i%10 == 9 {
 			topic = "%RETRY%" + strings.Repeat("g", 140)
 		}
@@ -43,7 +45,9 @@ func oracleMessages(n int) []*protocol.Message {
 		m := message(topic, int32(i%3), fmt.Sprint("message ", i, " ", strings.Repeat("x", i*7%500)),
 			protocol.PropTags, tag, protocol.PropKeys, fmt.Sprintf("key%d  odd%d 键%d", i, i%2, i),
 			protocol.PropUniqKey, fmt.Sprintf("7F0000010000000000000000%08X", i), protocol.PropWait, "true")
-		m.Flag, m.BornTimestamp, m.ReconsumeTimes = int32(i), 1_700_000_000_000+int64(i), int32(i%4)
+		m.Flag = int32(i)
+		m.BornTimestamp = 1_700_000_000_000 + int64(i)
+		m.ReconsumeTimes = int32(i % 4)
 		m.BornHost = netip.MustParseAddrPort(host)
 		ms = append(ms, m)
 	}
@@ -62,7 +66,8 @@ func java(t *testing.T, commands ...string) map[string][]string {
 	args = append(args, "-cp", peer.Classpath, "testdata/oracle/StoreOracle.java")
 	cmd := exec.CommandContext(ctx, peer.Java, append(args, commands...)...)
 	var out, logs bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &logs
+	cmd.Stdout = &out
+	cmd.Stderr = &logs
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("oracle %v: %v\n%s%s", commands, err, out.String(), logs.String())
 	}
@@ -71,7 +76,8 @@ func java(t *testing.T, commands ...string) map[string][]string {
 
 // byStore splits the oracle's output; the lines of Java's logging are left out.
 func byStore(out string) map[string][]string {
-	lines, dir := map[string][]string{}, ""
+	lines := map[string][]string{}
+	dir := ""
 	for line := range strings.Lines(out) {
 		word, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 		switch word {
@@ -125,7 +131,8 @@ func TestOurQueuesAndIndexAreJavas(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, dir := range []string{"consumequeue", "index", "commitlog"} {
-		want, got := files(t, filepath.Join(theirs, dir)), files(t, filepath.Join(ours, dir))
+		want := files(t, filepath.Join(theirs, dir))
+		got := files(t, filepath.Join(ours, dir))
 		equal(t, len(got), len(want))
 		for i := range want {
 			if dir != "index" { // named by the time of creation

@@ -12,7 +12,8 @@ import (
 
 func checksumConfig(dir string) Config {
 	cfg := smallConfig(dir)
-	cfg.EnabledAppendPropCRC, cfg.ForceVerifyPropCRC = true, true
+	cfg.EnabledAppendPropCRC = true
+	cfg.ForceVerifyPropCRC = true
 	return cfg
 }
 

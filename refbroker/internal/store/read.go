@@ -28,11 +28,13 @@ func (s *Store) Get(q GetQuery, res *GetResult) {
 	case res.Max == 0:
 		res.Next = 0
 	case q.Offset < res.Min:
-		res.Status, res.Next = OffsetTooSmall, res.Min
+		res.Status = OffsetTooSmall
+		res.Next = res.Min
 	case q.Offset == res.Max:
 		res.Status = OffsetOverflowOne
 	case q.Offset > res.Max:
-		res.Status, res.Next = OffsetOverflowBadly, res.Max
+		res.Status = OffsetOverflowBadly
+		res.Next = res.Max
 	default:
 		res.Status = NoMatchedMessage
 		// Read the queue's end before the log's, so that no unit points past g.end.
@@ -203,12 +205,14 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 		return g.stall()
 	}
 	if g.cq.isLost(u) || u.valid() && (u.phys < g.skipTo || !g.matchUnit(u)) {
-		res.Next, g.lastPhys = u.nextOffset(), u.phys
+		res.Next = u.nextOffset()
+		g.lastPhys = u.phys
 		return true
 	}
 	f := g.findSegment(u.phys)
 	if f == nil && g.cq.hasExpired(u, n) {
-		res.Next, g.lastPhys = u.nextOffset(), u.phys
+		res.Next = u.nextOffset()
+		g.lastPhys = u.phys
 		g.handleExpired(u)
 		return true
 	}
@@ -220,7 +224,8 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 		g.s.damage.reportUnit(g.cq, n)
 		return g.stall()
 	}
-	res.Next, g.lastPhys = u.nextOffset(), u.phys
+	res.Next = u.nextOffset()
+	g.lastPhys = u.phys
 	if g.query.Filter == nil || g.query.Filter.MatchRecord(record) {
 		g.addRecord(f, u)
 	} else {
@@ -299,9 +304,11 @@ func (g *getter) isBatchFull(u *unit) bool {
 	if g.query.MaxBytes > 0 {
 		allowed = min(allowed, int64(max(g.query.MaxBytes, 100)))
 	}
-	bytes, count := cfg.MaxTransferBytesOnMessageInDisk, cfg.MaxTransferCountOnMessageInDisk
+	bytes := cfg.MaxTransferBytesOnMessageInDisk
+	count := cfg.MaxTransferCountOnMessageInDisk
 	if g.end-u.phys <= g.s.inMemoryBytes {
-		bytes, count = cfg.MaxTransferBytesOnMessageInMemory, cfg.MaxTransferCountOnMessageInMemory
+		bytes = cfg.MaxTransferBytesOnMessageInMemory
+		count = cfg.MaxTransferCountOnMessageInMemory
 	}
 	return res.Messages+int(u.count) > g.query.MaxMessages || res.Messages >= count ||
 		int64(res.Bytes)+int64(u.size) > min(allowed, bytes)

@@ -82,7 +82,8 @@ func TestDispatchOfUnreadablePages(t *testing.T) {
 // TestPrefetch: readers prefetch uncached pages before they touch them.
 func TestPrefetch(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
+	disk := vfstest.NewDisk(1, 0)
+	cfg := smallConfig("/store")
 	s := openWithoutLoops(t, disk, cfg)
 	s.put(message("T", 0, "x"))
 	s.allDurable()
@@ -106,8 +107,10 @@ func TestPrefetch(t *testing.T) {
 // A record that this process has appended may have left the page cache too, once it is not among the newest.
 func TestPrefetchOfAppendedRecord(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
-	cfg.MappedFileSizeCommitLog, cfg.MaxMessageSize = 16<<20, 4<<20
+	disk := vfstest.NewDisk(1, 0)
+	cfg := smallConfig("/store")
+	cfg.MappedFileSizeCommitLog = 16 << 20
+	cfg.MaxMessageSize = 4 << 20
 	s := openWithoutLoops(t, disk, cfg)
 	s.hotBytes = 2 * residentTail
 	s.put(message("T", 0, "x"))

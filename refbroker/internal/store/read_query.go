@@ -26,7 +26,8 @@ func (s *Store) IsAtTail(topic string, queue int32, offset int64) bool {
 	if q == nil {
 		return true
 	}
-	end, lastEnd := q.max.Load(), q.stagedEnd.Load()
+	end := q.max.Load()
+	lastEnd := q.stagedEnd.Load()
 	return offset >= end || offset == end-1 && lastEnd > s.endAtOpen && s.log.writeOffset.Load()-lastEnd <= residentTail
 }
 
@@ -111,7 +112,8 @@ func (s *Store) EachUnit(topic string, queue int32, offset int64, f func(*Unit) 
 				return err
 			}
 			if found {
-				out.Tags, out.Ext = ext.Tags, &ext
+				out.Tags = ext.Tags
+				out.Ext = &ext
 			}
 		}
 		if !f(&out) {
@@ -151,7 +153,8 @@ func (s *Store) OffsetByTime(topic string, queue int32, ms int64, upper bool) in
 	if q := s.findForRead(topic, queue); q != nil && q.kind.batch {
 		return q.offsetByTime(ms, upper)
 	}
-	lo, hi := s.MinOffset(topic, queue), s.MaxOffset(topic, queue)
+	lo := s.MinOffset(topic, queue)
+	hi := s.MaxOffset(topic, queue)
 	n := lo + int64(sort.Search(int(hi-lo), func(i int) bool {
 		t := s.StoreTimeAt(topic, queue, lo+int64(i))
 		if upper {
@@ -227,7 +230,8 @@ func (s *Store) verifyQueued(m *protocol.Message) error {
 // verifyUndispatched is verifyQueued for a record that may have no unit yet. It follows the record sizes from
 // the nearest known record boundary: the dispatch offset or the start of the segment.
 func (s *Store) verifyUndispatched(m *protocol.Message) error {
-	at, phys := s.dispatcher.offset.Load(), m.PhysicalOffset
+	at := s.dispatcher.offset.Load()
+	phys := m.PhysicalOffset
 	if at > phys {
 		return s.verifyQueued(m)
 	}
@@ -344,7 +348,10 @@ func (s *Store) Stats() Stats {
 	s.log.mu.Lock()
 	c := s.log.counts
 	s.log.mu.Unlock()
-	st.PutMessages, st.PutBytes, st.PutFailed = c.messages, c.bytes, c.failed+s.rejected.Load()
-	st.PutDistribution, st.PutMaxMillis = c.distribution, c.maxMillis
+	st.PutMessages = c.messages
+	st.PutBytes = c.bytes
+	st.PutFailed = c.failed + s.rejected.Load()
+	st.PutDistribution = c.distribution
+	st.PutMaxMillis = c.maxMillis
 	return st
 }

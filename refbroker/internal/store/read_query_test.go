@@ -87,7 +87,8 @@ func TestLookupUntrusted(t *testing.T) {
 		at := s.MaxPhysical() + bodyAt
 		inner := protocol.AppendMessage(nil, message(protocol.TopicHalf, 0, "forged"))
 		protocol.PatchMessage(inner, offset, at, 1)
-		stored, forged = append(stored, s.append(message(protocol.TopicHalf, 0, string(inner))).PhysicalOffset), append(forged, at)
+		stored = append(stored, s.append(message(protocol.TopicHalf, 0, string(inner))).PhysicalOffset)
+		forged = append(forged, at)
 	}
 	plain := s.append(message("T", 0, "plain")).PhysicalOffset
 	ignore := func([]byte) error { return nil }

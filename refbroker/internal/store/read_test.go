@@ -102,7 +102,8 @@ func TestGetFilters(t *testing.T) {
 func TestGetStops(t *testing.T) {
 	t.Parallel()
 	cfg := smallConfig(storetest.TempDir(t))
-	cfg.MappedFileSizeCommitLog, cfg.MappedFileSizeConsumeQueue = 4<<20, 2000*cqUnitSize
+	cfg.MappedFileSizeCommitLog = 4 << 20
+	cfg.MappedFileSizeConsumeQueue = 2000 * cqUnitSize
 	s := open(t, cfg, Options{})
 	for i := range 1500 {
 		s.put(message("T", 0, strings.Repeat("x", 1000), protocol.PropTags, fmt.Sprint("tag", i/1499)))
@@ -220,11 +221,15 @@ func TestGetSkipsNothing(t *testing.T) {
 // TestCold: data far from the end of the log is cold, unless the last sample found it cached.
 func TestCold(t *testing.T) {
 	t.Parallel()
-	disk, cfg := vfstest.NewDisk(1, 0), smallConfig("/store")
-	cfg.AccessMessageInMemoryHotRatio, cfg.TimerColdDataCheckIntervalMs, cfg.SampleSteps = 0, 0, 1
+	disk := vfstest.NewDisk(1, 0)
+	cfg := smallConfig("/store")
+	cfg.AccessMessageInMemoryHotRatio = 0
+	cfg.TimerColdDataCheckIntervalMs = 0
+	cfg.SampleSteps = 1
 	s := openWithoutLoops(t, disk, cfg)
 	s.put(message("T", 0, strings.Repeat("x", 9000)))
-	end, file := s.MaxPhysical(), "/store/commitlog/"+fileName(0)
+	end := s.MaxPhysical()
+	file := "/store/commitlog/" + fileName(0)
 	cold := func(pages ...bool) {
 		t.Helper()
 		equal(t, []bool{s.IsCold(0), s.IsCold(4096), s.IsCold(8192), s.IsCold(end)}, pages)

@@ -52,7 +52,12 @@ func (s *Store) recover(clean bool) error {
 	}
 	s.checkpoint.update(func(t *checkpointData) { t.logStart = s.log.minOffset() })
 	if len(files) == 0 {
-		s.checkpoint.update(func(t *checkpointData) { t.logTime, t.queueTime, t.logOffset, t.queueOffset = 0, 0, 0, 0 })
+		s.checkpoint.update(func(t *checkpointData) {
+			t.logTime = 0
+			t.queueTime = 0
+			t.logOffset = 0
+			t.queueOffset = 0
+		})
 		return s.checkpoint.write() // a new log must not inherit the lost log's checkpoint
 	}
 	began := time.Now()
@@ -98,7 +103,8 @@ func (r *recovery) dropUnits(phys int64) (from int64, err error) {
 		return from, nil
 	}
 	r.s.checkpoint.update(func(t *checkpointData) {
-		t.queueTime, t.queueOffset = min(t.queueTime, t.logTime), min(t.queueOffset, phys)
+		t.queueTime = min(t.queueTime, t.logTime)
+		t.queueOffset = min(t.queueOffset, phys)
 	})
 	err = r.s.queues.each(func(q *queue) error {
 		if err := q.truncateFromPhys(phys); err != nil {
@@ -158,7 +164,8 @@ func (s *Store) checkCheckpoint() error {
 		if t.durableOffset() != unknownOffset && t.logOffset <= s.log.FileEnd() {
 			return
 		}
-		t.logOffset, t.queueOffset = unknownOffset, unknownOffset
+		t.logOffset = unknownOffset
+		t.queueOffset = unknownOffset
 		for _, v := range []*int64{&t.logTime, &t.queueTime, &t.indexTime} {
 			if *v < 0 || *v > latest {
 				s.logger.Warn("ignoring an implausible time in the checkpoint: recovery scans more of the log",
@@ -448,7 +455,9 @@ func (r *recovery) finish() error {
 	if err := r.upgradeCheckpoint(); err != nil {
 		return err
 	}
-	s.endAtOpen, s.dispatcher.recoveredEnd, s.log.cleanEnd = r.at, r.at, 0
+	s.endAtOpen = r.at
+	s.dispatcher.recoveredEnd = r.at
+	s.log.cleanEnd = 0
 	s.dispatcher.offset.Store(dispatched)
 	if s.index != nil {
 		if err := s.index.FinishRecovery(dispatched); err != nil {
@@ -511,7 +520,8 @@ func (r *recovery) repairQueues() (int64, error) {
 	if err == nil && r.queuesGone() {
 		r.s.logger.Warn("there are no consume queues: rebuilding them from the whole commit log",
 			"dir", r.s.queues.dir(simpleQueue))
-		from, err = 0, r.replayFrom(0)
+		from = 0
+		err = r.replayFrom(0)
 	}
 	if err != nil {
 		return 0, err
@@ -631,7 +641,8 @@ func (p *progress) checkStopped() error {
 
 // begin starts a step that has the given number of units.
 func (p *progress) begin(doing, unit string, of int64) {
-	p.step, p.unit = doing, unit
+	p.step = doing
+	p.unit = unit
 	p.at.Store(0)
 	p.total.Store(of)
 }
@@ -641,7 +652,8 @@ func (p *progress) add(n int64) { p.set(p.at.Add(n)) }
 
 func (p *progress) set(at int64) {
 	p.at.Store(at)
-	now, last := int64(time.Since(p.began)), p.lastLogged.Load()
+	now := int64(time.Since(p.began))
+	last := p.lastLogged.Load()
 	if now-last < int64(time.Second) || !p.lastLogged.CompareAndSwap(last, now) {
 		return
 	}

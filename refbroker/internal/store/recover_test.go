@@ -245,7 +245,10 @@ func TestRecoveryAfterKill(t *testing.T) {
 // uncoverLastFile makes sure that the checkpoint covers no record of the last log file.
 func (d *tail) uncoverLastFile() {
 	base := d.end() / d.size * d.size
-	d.editCheckpoint(func(c *checkpointData) { c.logOffset, c.queueOffset = min(c.logOffset, base), min(c.queueOffset, base) })
+	d.editCheckpoint(func(c *checkpointData) {
+		c.logOffset = min(c.logOffset, base)
+		c.queueOffset = min(c.queueOffset, base)
+	})
 }
 
 // recoverFrom damages the store, and checks that it loses that many messages, or that a replica restores all.

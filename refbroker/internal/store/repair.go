@@ -162,7 +162,8 @@ func (r *repair) unrepairedBytes() (n int64) {
 func (r *repair) repairLogAt(offset int64) error {
 	r.cleaner.mu.Lock()
 	r.truncations = r.Store.truncations
-	f, end := r.log.find(offset), r.log.writeOffset.Load()
+	f := r.log.find(offset)
+	end := r.log.writeOffset.Load()
 	r.cleaner.mu.Unlock()
 	if f == nil {
 		return nil
@@ -252,7 +253,8 @@ func (r *repair) fetch(f *segment, damaged span) (found []byte, part span) {
 // The last accepted record may extend beyond the range. That happens if the local record after the range is only an imitation
 // inside the body of the last accepted record.
 func (r *repair) accept(f *segment, records Records, damaged span) ([]byte, span) {
-	b, part := records.Bytes, span{records.Offset, records.Offset}
+	b := records.Bytes
+	part := span{records.Offset, records.Offset}
 	if part.from < damaged.from {
 		return nil, span{}
 	}
@@ -261,7 +263,8 @@ func (r *repair) accept(f *segment, records Records, damaged span) ([]byte, span
 		if size == 0 {
 			break
 		}
-		b, part.to = b[min(size, int64(len(b))):], part.to+size
+		b = b[min(size, int64(len(b))):]
+		part.to = part.to + size
 	}
 	accepted := records.Bytes[:len(records.Bytes)-len(b)]
 	after := records.Bytes[min(max(damaged.to-part.from, 0), int64(len(records.Bytes))):]
@@ -320,11 +323,14 @@ func (r *repair) abandon(f *segment, lost span) error {
 		return err
 	}
 	for at := lost.from; at < lost.to; {
-		m, to := lostMessage{topic: fillerTopic, offset: fillerOffset}, lost.to
+		m := lostMessage{topic: fillerTopic, offset: fillerOffset}
+		to := lost.to
 		if len(known) > 0 && known[0].from > at {
 			to = known[0].from
 		} else if len(known) > 0 {
-			m, to, known = known[0], known[0].to, known[1:]
+			m = known[0]
+			to = known[0].to
+			known = known[1:]
 		}
 		filler, size := makeFiller(f, span{at, to}, m)
 		if size == 0 {

@@ -16,7 +16,8 @@ import (
 func TestRepairBeforeRecoveryStart(t *testing.T) {
 	t.Parallel()
 	cfg := checksumConfig(storetest.TempDir(t))
-	replica, size := open(t, cfg, Options{}), cfg.MappedFileSizeCommitLog
+	replica := open(t, cfg, Options{})
+	size := cfg.MappedFileSizeCommitLog
 	for i := 0; replica.Stats().CommitLogMax < 2*size+size/2; i++ {
 		replica.put(message("T", 0, fmt.Sprintf("%0200d", i), protocol.PropKeys, "k")) // an empty index would need the whole log
 	}

@@ -73,7 +73,8 @@ func (s *Store) reportLost(q *queue, lost []unit) {
 	if len(lost) == 0 {
 		return
 	}
-	from, to := lost[0].base, lost[len(lost)-1].nextOffset()
+	from := lost[0].base
+	to := lost[len(lost)-1].nextOffset()
 	s.damage.lostMessages.Add(to - from)
 	s.logger.Error("MESSAGES ARE LOST: their records were damaged, and consumers skip them",
 		"topic", q.topic, "queue", q.id, "firstOffset", from, "lastOffset", to-1)
@@ -184,7 +185,8 @@ func (r *repair) decodeLostMessage(f *segment, lost span) []lostMessage {
 			isLast = !intact || err != nil || next.Topic != m.Topic || next.QueueID != m.QueueID
 			return isLast
 		})
-		at, isLast = later.end(), isLast && err == nil
+		at = later.end()
+		isLast = isLast && err == nil
 		later.release()
 	}
 	if !isLast {
@@ -287,12 +289,14 @@ func (r *repair) addTombstones(q *queue, found []unit, first, end, from int64) (
 			u, found = found[0], found[1:]
 		} else {
 			wasLost := u.lost()
-			u.phys, u.size = from, tombstoneSize
+			u.phys = from
+			u.size = tombstoneSize
 			if !wasLost {
 				r.reportLost(q, []unit{u})
 			}
 		}
-		units, from = append(units, u), u.end()
+		units = append(units, u)
+		from = u.end()
 	}
 	return units, nil
 }
@@ -321,7 +325,8 @@ func (r *repair) findUnits(q *queue, in span) (units []unit, err error) {
 			}
 			return intact
 		})
-		at, err = f.end(), errors.Join(err, damaged)
+		at = f.end()
+		err = errors.Join(err, damaged)
 		f.release()
 	}
 	return units, err

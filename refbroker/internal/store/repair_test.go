@@ -28,14 +28,16 @@ type original struct {
 
 func repairConfig(dir string) Config {
 	cfg := tailConfig(dir)
-	cfg.EnabledAppendPropCRC, cfg.MappedFileSizeConsumeQueue = true, 10*cqUnitSize
+	cfg.EnabledAppendPropCRC = true
+	cfg.MappedFileSizeConsumeQueue = 10 * cqUnitSize
 	return cfg
 }
 
 // newOriginal stores tailMessages in three log files, and in four files of each queue. edit may change each message before it is
 // appended at the physical offset end.
 func newOriginal(t *testing.T, edit func(i int, m *protocol.Message, end int64)) *original {
-	cfg, o := repairConfig(storetest.TempDir(t)), &original{stopped: storetest.TempDir(t)}
+	cfg := repairConfig(storetest.TempDir(t))
+	o := &original{stopped: storetest.TempDir(t)}
 	s := open(t, cfg, Options{})
 	for i := range tailMessages {
 		m := tailMessage(i)
@@ -88,7 +90,10 @@ func (o *original) damaged(t *testing.T, state string, damage func(v *victim)) *
 	v := &victim{o: o, files: &tail{t: t, cfg: repairConfig(storetest.TempDir(t)), size: o.LogFileSize()}}
 	copyTree(t, o.stopped, v.files.cfg.StorePathRootDir)
 	if state == afterKill {
-		v.files.editCheckpoint(func(c *checkpointData) { c.running, c.queueOffset = true, 0 })
+		v.files.editCheckpoint(func(c *checkpointData) {
+			c.running = true
+			c.queueOffset = 0
+		})
 	}
 	if state != whileOpen {
 		damage(v)
@@ -110,7 +115,8 @@ func (d *tail) editCheckpoint(change func(*checkpointData)) {
 func (v *victim) open() {
 	v.files.t.Helper()
 	log, output := logged()
-	v.testStore, v.output = open(v.files.t, v.files.cfg, Options{Log: log, Replicated: true}), output
+	v.testStore = open(v.files.t, v.files.cfg, Options{Log: log, Replicated: true})
+	v.output = output
 }
 
 func (v *victim) reopen() {
@@ -236,7 +242,8 @@ func (v *victim) checkRestored() {
 
 // recordFields returns the offset of one byte of each field in the record of m.
 func recordFields(m *protocol.Message) map[string]int64 {
-	body, size := int64(protocol.OffBodyLength(m.SysFlag))+4, int64(m.StoreSize)
+	body := int64(protocol.OffBodyLength(m.SysFlag)) + 4
+	size := int64(m.StoreSize)
 	topic := body + int64(len(m.Body)) + 1
 	return map[string]int64{
 		"size": 3, "size, high byte": 0, "magic": protocol.OffMagic, "body CRC": protocol.OffBodyCRC + 3,
@@ -429,7 +436,8 @@ func TestRepairFromDamagedReplicas(t *testing.T) {
 		}
 	}
 	for _, state := range damageStates {
-		a, b := o.damaged(t, whileOpen, flipAll("size", 3, 5, 6, 9)), o.damaged(t, whileOpen, flipAll("body", 4, 7, 8))
+		a := o.damaged(t, whileOpen, flipAll("size", 3, 5, 6, 9))
+		b := o.damaged(t, whileOpen, flipAll("body", 4, 7, 8))
 		v := o.damaged(t, state, func(v *victim) {
 			v.files.log(o.start(3), func(b []byte) { clear(b[:o.end(9)-o.start(3)]) })
 		})
@@ -670,7 +678,8 @@ func TestExtend(t *testing.T) {
 func TestViewIntact(t *testing.T) {
 	t.Parallel()
 	o := newOriginal(t, nil)
-	log, i := o.logBytes(), o.inFile(1)[2]
+	log := o.logBytes()
+	i := o.inFile(1)[2]
 	for _, field := range []string{"size", "physical offset", "body"} {
 		v := o.damaged(t, whileOpen, func(v *victim) { v.flip(o.start(i) + recordFields(o.messages[i])[field]) })
 		for from := o.start(i - 4); from < o.end(i+2); from++ {
@@ -741,7 +750,8 @@ func TestBodyImitatesRecord(t *testing.T) {
 			equal(t, v.MaxPhysical(), o.start(carrier))
 		})
 		t.Run(name+"/send", func(t *testing.T) {
-			v, log := o.damaged(t, whileOpen, func(v *victim) { v.flip(o.start(carrier+2) + 100) }), o.logBytes()
+			v := o.damaged(t, whileOpen, func(v *victim) { v.flip(o.start(carrier+2) + 100) })
+			log := o.logBytes()
 			for from := o.start(carrier); from < o.end(carrier); from++ {
 				v.checkSends(log, from, span{o.start(carrier + 2), o.end(carrier + 2)})
 			}

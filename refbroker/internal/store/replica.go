@@ -358,7 +358,8 @@ func (l *commitLog) fileFor(at int64) (*segment, error) {
 // describes the invalid record that follows them. It is nil if that record is merely incomplete.
 func (l *commitLog) countIntact(at int64, b []byte) (n int64, _ error) {
 	for left := l.fileSize - at%l.fileSize; n < left && len(b) >= blankSize; {
-		size, magic := int64(binary.BigEndian.Uint32(b)), binary.BigEndian.Uint32(b[protocol.OffMagic:])
+		size := int64(binary.BigEndian.Uint32(b))
+		magic := binary.BigEndian.Uint32(b[protocol.OffMagic:])
 		switch {
 		case !isValidLength(magic, size, left-n):
 			return n, fmt.Errorf("%w: offset %d has length %d and magic code %#x, with %d bytes left in the file; "+

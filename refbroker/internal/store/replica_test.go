@@ -411,7 +411,8 @@ func TestLimitThatFalls(t *testing.T) {
 func TestSlowCheckpoint(t *testing.T) {
 	t.Parallel()
 	var slow atomic.Bool
-	hold, held := make(chan struct{}), make(chan struct{}, 1)
+	hold := make(chan struct{})
+	held := make(chan struct{}, 1)
 	cfg := smallConfig(storetest.TempDir(t))
 	cfg.FlushDiskType = SyncFlush
 	s := open(t, cfg, Options{FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {

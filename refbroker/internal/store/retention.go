@@ -71,7 +71,8 @@ func (c *cleaner) runOnce(ctx context.Context) {
 }
 
 func (c *cleaner) cleanLog(ctx context.Context, cfg *Config) {
-	rules, state := cfg.diskRules(), c.readDiskState()
+	rules := cfg.diskRules()
+	state := c.readDiskState()
 	p := rules.plan(&state)
 	c.s.log.paths.full.Store(&p.fullPaths)
 	c.s.setDiskFull(p.full, p.reason)
@@ -115,7 +116,8 @@ func (c *cleaner) readDiskState() diskState {
 	if cfg := c.s.settings(); cfg.ReplicasPerDiskPartition > 1 {
 		state.stored, state.partition = s.storedBytes(), s.partitionSize(state.log)
 	}
-	safe, needed := min(s.dispatcher.offset.Load(), s.log.flushed.Load()), s.compaction.minNeededOffset()
+	safe := min(s.dispatcher.offset.Load(), s.log.flushed.Load())
+	needed := s.compaction.minNeededOffset()
 	files := *s.log.files.Load()
 	for i := 0; i+1 < len(files) && files[i].end() <= safe; i++ {
 		age := time.Duration(math.MaxInt64)
@@ -191,7 +193,8 @@ func (c *cleaner) removeOldestSegment(reason string) error {
 
 // cleanQueuesAndIndex deletes the queue and index files that refer only to expired segments.
 func (c *cleaner) cleanQueuesAndIndex(ctx context.Context, cfg *Config) {
-	s, start := c.s, c.s.log.minOffset()
+	s := c.s
+	start := c.s.log.minOffset()
 	if start <= c.lastLogMin {
 		return
 	}
@@ -447,11 +450,13 @@ func (r *diskRules) checkUpperLevels(p *diskPlan, what string, ratio float64) bo
 	p.reason = fmt.Sprintf("%.0f%% of the partition of the %s is used", ratio*100, what)
 	switch {
 	case ratio > r.warning:
-		p.full, p.ignoreAge = true, true
+		p.full = true
+		p.ignoreAge = true
 	case ratio > r.forcibly:
 		p.ignoreAge = true
 	default:
-		p.full, p.reason = false, ""
+		p.full = false
+		p.reason = ""
 		return false
 	}
 	return true

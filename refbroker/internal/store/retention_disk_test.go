@@ -12,7 +12,8 @@ import (
 // CleanCommitLogService, branch by branch.
 func TestDiskPlan(t *testing.T) {
 	t.Parallel()
-	noon, four := time.Date(2024, 5, 6, 12, 0, 0, 0, time.Local), time.Date(2024, 5, 6, 4, 59, 0, 0, time.Local)
+	noon := time.Date(2024, 5, 6, 12, 0, 0, 0, time.Local)
+	four := time.Date(2024, 5, 6, 4, 59, 0, 0, time.Local)
 	old, young := 100*time.Hour, time.Hour
 	log := func(ratios ...float64) (uses []pathUsage) {
 		for i, ratio := range ratios {
@@ -51,7 +52,10 @@ func TestDiskPlan(t *testing.T) {
 		{"unknown use", nil, diskState{now: noon, log: log(-1), ages: []time.Duration{old}}, want{expire: 1, space: true}},
 		{"unknown use of queues", nil, diskState{now: noon, log: log(0.1), queues: -1, ages: []time.Duration{old}}, want{expire: 1, space: true}},
 		{"used ratio is 10 at least", func(c *Config) { c.DiskMaxUsedSpaceRatio = 1 }, diskState{now: noon, log: log(0.1), ages: []time.Duration{old}}, want{}},
-		{"used ratio is 95 at most", func(c *Config) { c.DiskMaxUsedSpaceRatio, c.CleanFileForciblyEnable = 100, false },
+		{"used ratio is 95 at most", func(c *Config) {
+			c.DiskMaxUsedSpaceRatio = 100
+			c.CleanFileForciblyEnable = false
+		},
 			diskState{now: noon, log: log(0.96), queues: 0.5, ages: []time.Duration{old}}, want{full: true, paths: "a", expire: 1, space: true}},
 		{"forced", nil, diskState{now: noon, log: log(0.86), ages: []time.Duration{young, young}}, want{paths: "a", expire: 2, space: true, atOnce: true}},
 		{"at the forced ratio", nil, diskState{now: noon, log: log(0.85), ages: []time.Duration{young}}, want{space: true}},
@@ -64,7 +68,10 @@ func TestDiskPlan(t *testing.T) {
 		{"full", nil, diskState{now: noon, log: log(0.91), ages: []time.Duration{young}}, want{full: true, paths: "a", expire: 1, space: true, atOnce: true}},
 		{"at the warning level", nil, diskState{now: noon, log: log(0.90)}, want{paths: "a", space: true, atOnce: true}},
 		{"warning level is 90 at most", func(c *Config) { c.DiskSpaceWarningLevelRatio = 100 }, diskState{now: noon, log: log(0.91)}, want{full: true, paths: "a", space: true, atOnce: true}},
-		{"warning level is 35 at least", func(c *Config) { c.DiskSpaceWarningLevelRatio, c.DiskSpaceCleanForciblyRatio = 0, 30 },
+		{"warning level is 35 at least", func(c *Config) {
+			c.DiskSpaceWarningLevelRatio = 0
+			c.DiskSpaceCleanForciblyRatio = 30
+		},
 			diskState{now: noon, log: log(0.36)}, want{full: true, paths: "a", space: true, atOnce: true}},
 		{"stays full above the forced ratio", nil, diskState{now: noon, log: log(0.88), full: true}, want{full: true, paths: "a", space: true, atOnce: true}},
 		{"full no more", nil, diskState{now: noon, log: log(0.85), full: true}, want{space: true}},
@@ -78,7 +85,10 @@ func TestDiskPlan(t *testing.T) {
 			diskState{now: noon, log: log(0.5), stored: 19, partition: 100, ages: []time.Duration{old, young}}, want{expire: 1, space: true}},
 		{"share of a partition, forced", func(c *Config) { c.ReplicasPerDiskPartition = 4 },
 			diskState{now: noon, log: log(0.5), stored: 21, partition: 100, ages: []time.Duration{young}}, want{expire: 1, space: true, atOnce: true}},
-		{"share of a partition, other threshold", func(c *Config) { c.ReplicasPerDiskPartition, c.LogicalDiskSpaceCleanForciblyThreshold = 2, 0.2 },
+		{"share of a partition, other threshold", func(c *Config) {
+			c.ReplicasPerDiskPartition = 2
+			c.LogicalDiskSpaceCleanForciblyThreshold = 0.2
+		},
 			diskState{now: noon, log: log(0.5), stored: 11, partition: 100, ages: []time.Duration{young}}, want{expire: 1, space: true, atOnce: true}},
 	} {
 		t.Run(row.name, func(t *testing.T) {

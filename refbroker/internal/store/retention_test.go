@@ -40,9 +40,11 @@ func cleanedStore(t *testing.T, opt Options, set func(*Config)) (*testStore, *us
 	}
 	fsys := &usedFS{FS: opt.FS}
 	fsys.percent.Store(20)
-	opt.FS, opt.FirstCleanDelay = fsys, time.Hour
+	opt.FS = fsys
+	opt.FirstCleanDelay = time.Hour
 	cfg := tailConfig(storetest.TempDir(t))
-	cfg.DeleteCommitLogFilesInterval, cfg.DeleteConsumeQueueFilesInterval = 0, 0
+	cfg.DeleteCommitLogFilesInterval = 0
+	cfg.DeleteConsumeQueueFilesInterval = 0
 	cfg.MaxIndexNum = 60
 	cfg.DeleteWhen = ""
 	if set != nil {
@@ -302,7 +304,8 @@ func TestLimitsAtRunTime(t *testing.T) {
 	s.put(message("T", 0, "one"), message("T", 0, "two"), message("T", 0, "three"))
 	s.awaitDispatch()
 	next := cfg
-	next.MaxMessageSize, next.MaxTransferCountOnMessageInMemory = 3, 2
+	next.MaxMessageSize = 3
+	next.MaxTransferCountOnMessageInMemory = 2
 	live.Store(&next)
 	equal(t, s.append(message("T", 0, "four")).Status, MessageIllegal)
 	var res GetResult

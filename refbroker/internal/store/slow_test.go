@@ -36,7 +36,8 @@ func TestCrashAtEveryOperation(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/power=%v", mode, power), func(t *testing.T) {
 				t.Parallel()
 				for k := int64(0); ; k += stride {
-					ended, err := false, error(nil)
+					ended := false
+					err := error(nil)
 					synctest.Test(t, func(*testing.T) { ended, err = crashAt(mode, power, k) })
 					if err != nil {
 						t.Fatalf("operation %d: %v", k, err)

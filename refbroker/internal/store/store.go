@@ -111,22 +111,26 @@ func Open(cfg Config, opt Options) (*Store, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	opt.FS, opt.Log = cmp.Or(opt.FS, vfs.OS), cmp.Or(opt.Log, slog.Default())
+	opt.FS = cmp.Or(opt.FS, vfs.OS)
+	opt.Log = cmp.Or(opt.Log, slog.Default())
 	s := &Store{cfg: cfg, fs: opt.FS, logger: opt.Log, syncMode: cfg.FlushDiskType == SyncFlush}
 	s.SetHost(opt.Host)
 	s.settings = opt.Settings
 	if s.settings == nil {
 		s.settings = func() *Config { return &s.cfg }
 	}
-	s.appendErrorLog.Interval, s.damage.wakeup = time.Second, make(chan struct{}, 1)
+	s.appendErrorLog.Interval = time.Second
+	s.damage.wakeup = make(chan struct{}, 1)
 	s.confirmOffset.Store(NoLimit)
 	s.inMemoryBytes = memorySize() / 100 * int64(cfg.AccessMessageInMemoryMaxRatio)
 	s.hotBytes = memorySize() / 100 * int64(cfg.AccessMessageInMemoryHotRatio)
 	if err := s.takeLock(); err != nil {
 		return nil, err
 	}
-	s.cleaner, s.progress = newCleaner(s, opt), &progress{logger: s.logger, began: time.Now(), stop: opt.Stop}
-	s.requireConfirm, s.replicated = opt.RequireConfirm, opt.Replicated
+	s.cleaner = newCleaner(s, opt)
+	s.progress = &progress{logger: s.logger, began: time.Now(), stop: opt.Stop}
+	s.requireConfirm = opt.RequireConfirm
+	s.replicated = opt.Replicated
 	s.build(&opt)
 	if err := s.load(); err != nil {
 		err = fmt.Errorf("open store %s: %w", cfg.StorePathRootDir, err)
@@ -164,13 +168,16 @@ func (s *Store) takeLock() error {
 
 func (s *Store) build(opt *Options) {
 	s.log = newCommitLog(&s.cfg, s.fs, s.logger)
-	s.log.onSyncError, s.log.preallocEnabled = s.fail, s.syncMode
+	s.log.onSyncError = s.fail
+	s.log.preallocEnabled = s.syncMode
 	if s.cfg.TransientStorePoolEnable && !opt.Slave {
 		s.log.usePool(&s.cfg)
 	}
 	s.queues = newQueueTable(&s.cfg, s.fs, opt.IsBatchTopic)
-	s.queues.onSyncError, s.queues.rebuild = s.fail, opt.Rebuild
-	s.queues.log, s.queues.progress = s.log, s.progress
+	s.queues.onSyncError = s.fail
+	s.queues.rebuild = opt.Rebuild
+	s.queues.log = s.log
+	s.queues.progress = s.progress
 	levels, _ := conf.DelayLevels(s.cfg.MessageDelayLevel)
 	if s.cfg.MessageIndexEnable {
 		s.index = index.New(s.log, index.Options{
@@ -189,7 +196,8 @@ func (s *Store) build(opt *Options) {
 		s.dispatcher.bitMap = opt.BitMap
 	}
 	s.compaction = newCompaction(s, opt)
-	s.log.onStage, s.log.onWrite = s.dispatcher.schedule, s.notifyGrowth
+	s.log.onStage = s.dispatcher.schedule
+	s.log.onWrite = s.notifyGrowth
 	s.flusher = &flusher{
 		waiters:  Waiters{TimeoutStatus: FlushDiskTimeout},
 		settings: s.settings, log: s.log, wakeup: task.NewSignal(), flushNow: make(chan struct{}, 1),
@@ -278,7 +286,8 @@ func (s *Store) restoreFiles(recorded checkpointData, clean bool) error {
 	}
 	for _, offset := range missing {
 		if offset < recorded.logOffset || offset%l.fileSize > 0 { // a crash can leave an empty spare
-			s.lostFiles, s.damagedUntil = true, offset-offset%l.fileSize+l.fileSize
+			s.lostFiles = true
+			s.damagedUntil = offset - offset%l.fileSize + l.fileSize
 		}
 		s.damage.reportOffset(offset)
 	}
@@ -292,7 +301,8 @@ func (s *Store) Start() error {
 		return fmt.Errorf("start store: %w", err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	s.stop, s.started = stop, true
+	s.stop = stop
+	s.started = true
 	if s.log.pool != nil {
 		s.running.Go(func() { s.commitLoop(ctx) })
 	}

@@ -26,11 +26,14 @@ func BenchmarkSyncFlush(b *testing.B) {
 	for _, inFlight := range []int{1, 16, 256} {
 		b.Run(fmt.Sprint(inFlight), func(b *testing.B) {
 			disk := &timedFS{FS: vfs.OS}
-			s, bare := benchStoreOn(b, SyncFlush, disk), newBareLoop(b)
+			s := benchStoreOn(b, SyncFlush, disk)
+			bare := newBareLoop(b)
 			var syncs, messages, p50s, bareRate, busy []float64
 			for range b.N {
 				calls := bare.run(b, turn)
-				before, took, began := s.Stats().Flushes, disk.took.Load(), time.Now()
+				before := s.Stats().Flushes
+				took := disk.took.Load()
+				began := time.Now()
 				sent, p50 := appendFor(s, inFlight, turn)
 				busy = append(busy, float64(disk.took.Load()-took)/float64(time.Since(began)))
 				syncs = append(syncs, float64(s.Stats().Flushes-before)/calls)
@@ -96,7 +99,8 @@ func appendFor(s *Store, inFlight int, length time.Duration) (int64, time.Durati
 	end := time.Now().Add(length)
 	for g := range inFlight {
 		wait.Go(func() {
-			m, w := benchMessage(g%8), make(wakeUp, 1)
+			m := benchMessage(g % 8)
+			w := make(wakeUp, 1)
 			for time.Now().Before(end) {
 				began := time.Now()
 				if res := s.Append(m); res.Pending {
@@ -142,7 +146,8 @@ func (t *timedFS) Create(path string) (vfs.File, error) {
 // appends.
 func BenchmarkRoll(b *testing.B) {
 	cfg := DefaultConfig()
-	cfg.StorePathRootDir, cfg.MappedFileSizeCommitLog = b.TempDir(), 4<<20
+	cfg.StorePathRootDir = b.TempDir()
+	cfg.MappedFileSizeCommitLog = 4 << 20
 	s, err := Open(cfg, Options{Host: testHost, Log: slog.New(slog.DiscardHandler)})
 	if err == nil {
 		err = s.Start()

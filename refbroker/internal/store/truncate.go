@@ -95,7 +95,8 @@ func (s *Store) truncateAll(c *truncatedTail) error {
 	if gate := s.confirmOffset.Load(); gate != NoLimit {
 		s.confirmOffset.Store(min(gate, end)) // the replacement records are not confirmed yet
 	}
-	l.partial, l.stagedOffset = nil, end
+	l.partial = nil
+	l.stagedOffset = end
 	s.promotedEnd.Store(0)
 	l.flushed.Store(min(l.flushed.Load(), end))
 	s.dispatcher.rewind(end)
@@ -108,7 +109,8 @@ func (s *Store) rollBackCheckpoint(end int64) error {
 	base := end / s.log.fileSize * s.log.fileSize
 	stored, _ := s.log.StoreTimeAt(base)
 	s.checkpoint.update(func(t *checkpointData) {
-		t.logTime, t.queueTime = min(t.logTime, stored), min(t.queueTime, stored)
+		t.logTime = min(t.logTime, stored)
+		t.queueTime = min(t.queueTime, stored)
 		t.clampOffsets(end, end)
 	})
 	s.log.writeTime.Store(min(s.log.writeTime.Load(), stored))
@@ -149,7 +151,8 @@ func (s *Store) truncateQueues(end int64) error {
 
 // saveDiverged saves and logs the tail that the new master does not have.
 func (c *truncatedTail) saveDiverged() error {
-	began, progress := time.Now(), c.s.progress
+	began := time.Now()
+	progress := c.s.progress
 	progress.began = began // logs progress if this takes long
 	progress.lastLogged.Store(0)
 	if err := c.scan(); err != nil || len(c.parts) == 0 {
@@ -279,7 +282,8 @@ func (c *truncatedTail) countRecords(part truncatedPart) {
 			c.first = m.StoreTimestamp
 		}
 		c.records++
-		c.first, c.last = min(c.first, m.StoreTimestamp), max(c.last, m.StoreTimestamp)
+		c.first = min(c.first, m.StoreTimestamp)
+		c.last = max(c.last, m.StoreTimestamp)
 		at = min(start+int64(len(record)), part.to)
 	}
 }
@@ -293,7 +297,8 @@ func (c *truncatedTail) saveDamaged(clean bool) error {
 	s := c.s
 	dir := s.newTruncatedDir(c.end)
 	err := c.copyTo(dir)
-	level, msg := s.logger.Warn, "truncated an incomplete record at the end of the log"
+	level := s.logger.Warn
+	msg := "truncated an incomplete record at the end of the log"
 	if clean {
 		level = s.logger.Error
 	}
@@ -338,7 +343,8 @@ func formatMillis(ms int64) string {
 
 // copyTo saves the tail in dir, durably.
 func (c *truncatedTail) copyTo(dir string) error {
-	fsys, log := c.s.fs, filepath.Join(dir, "commitlog")
+	fsys := c.s.fs
+	log := filepath.Join(dir, "commitlog")
 	if err := fsys.MkdirAll(log); err != nil {
 		return err
 	}

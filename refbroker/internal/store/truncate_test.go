@@ -93,7 +93,8 @@ func (d *tail) logBytes() []byte {
 // checkSavedTail checks that the newest saved tail has all nonzero bytes after end.
 func (d *tail) checkSavedTail(before []byte, end int64, want int) {
 	d.t.Helper()
-	got, n := bytes.Clone(before), 0
+	got := bytes.Clone(before)
+	n := 0
 	clear(got[end:])
 	for _, f := range files(d.t, d.path(truncatedDir)) {
 		if !strings.Contains(f.name, "commitlog/") {

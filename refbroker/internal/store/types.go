@@ -213,7 +213,9 @@ func (r *GetResult) Release() {
 		r.files[i] = nil
 	}
 	clear(r.Segments)
-	r.files, r.Segments, r.Offsets = r.files[:0], r.Segments[:0], r.Offsets[:0]
+	r.files = r.files[:0]
+	r.Segments = r.Segments[:0]
+	r.Offsets = r.Offsets[:0]
 }
 
 // Stats is a snapshot of the store's offsets and counters.

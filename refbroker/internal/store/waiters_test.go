@@ -21,7 +21,8 @@ func TestWaiters(t *testing.T) {
 	equal(t, len(completed), n/4)
 	completed = completed[:0]
 	for _, end := range []int64{n / 2, n} {
-		left, always := int(l.count.Load()), 0
+		left := int(l.count.Load())
+		always := 0
 		l.Complete(PutOK, func(w *WaitEntry) bool {
 			always++
 			return w.End < end

@@ -53,7 +53,8 @@ func (b *Batcher[F]) Join(f F) []F {
 		return nil
 	}
 	all := b.waiting
-	b.waiting, b.taken = nil, b.taken+len(all)
+	b.waiting = nil
+	b.taken = b.taken + len(all)
 	return all
 }
 

@@ -12,7 +12,9 @@ import (
 
 // BenchmarkDeliver delivers 5,000 small messages per slot, like POP's checkpoints and acknowledgements.
 func BenchmarkDeliver(b *testing.B) {
-	cfg, set, now := store.DefaultConfig(), DefaultSettings(), start
+	cfg := store.DefaultConfig()
+	set := DefaultSettings()
+	now := start
 	cfg.StorePathRootDir = b.TempDir()
 	s, err := store.Open(cfg, store.Options{Log: slog.New(slog.DiscardHandler), Host: anyHost})
 	if err != nil {

@@ -44,7 +44,8 @@ func TestRejectedDelivery(t *testing.T) {
 		t.Run(fmt.Sprint(tc.status, tc.skip), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t, 1)
-			w.timer.precision, w.set.TimerSkipUnknownError = 100, tc.skip
+			w.timer.precision = 100
+			w.set.TimerSkipUnknownError = tc.skip
 			w.timer.wheel.precision = 100
 			for i := range 3 {
 				w.putAt(start+1000, fmt.Sprint("m", i), "")
@@ -67,7 +68,8 @@ func TestRejectedDelivery(t *testing.T) {
 			if w.store.together != 2 {
 				t.Errorf("%d messages were written together, want those up to the rejected one", w.store.together)
 			}
-			w.store.fail, w.store.spare = store.PutOK, 0
+			w.store.fail = store.PutOK
+			w.store.spare = 0
 			w.now = start + 2100
 			if _, err := w.timer.dequeue(); err != nil {
 				t.Fatal(err)
@@ -179,7 +181,8 @@ func TestUnreadable(t *testing.T) {
 func TestTornDelivery(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
-	w.timer.precision, w.timer.wheel.precision = 100, 100
+	w.timer.precision = 100
+	w.timer.wheel.precision = 100
 	for i := range 3 {
 		w.putAt(start+1000, fmt.Sprint("m", i), "")
 	}
@@ -242,7 +245,8 @@ func TestLateDeliveries(t *testing.T) {
 	}
 	w.putAt(start-1000, "late", "")
 	w.putAt(start+5000, "soon", "")
-	w.store.late, w.store.deposed = 1, w.timer.Pause
+	w.store.late = 1
+	w.store.deposed = w.timer.Pause
 	if _, err := w.timer.enqueue(); !errors.Is(err, errNotReplicated) || w.timer.position().next != 20 {
 		t.Errorf("%v, at offset %d", err, w.timer.position().next)
 	}
@@ -296,7 +300,8 @@ func TestTornUnit(t *testing.T) {
 // TestCountsSurvivePowerLoss: after a power loss the counts are the last saved ones, and are not recomputed.
 func TestCountsSurvivePowerLoss(t *testing.T) {
 	t.Parallel()
-	disk, path := vfstest.NewDisk(1, 0), "/config/timermetrics"
+	disk := vfstest.NewDisk(1, 0)
+	path := "/config/timermetrics"
 	err := vfs.MakeDirs(disk, "/config")
 	c, unread := OpenCounts(disk, slog.Default(), path, "timingCount")
 	for range 2 {

@@ -115,7 +115,8 @@ func (t *Timer) dueUnits() ([]unit, int64, error) {
 // than half the wheel needs a restart, because old and new slots would collide. The caller holds mu, and no
 // slot is being delivered.
 func (t *Timer) followClockBack() {
-	now, read := t.floor(t.now()), t.readTime
+	now := t.floor(t.now())
+	read := t.readTime
 	back := t.writeTime - now
 	if t.slave || back <= store.ClockSlack.Milliseconds() || back > t.wheel.slots/2*t.precision {
 		return
@@ -126,8 +127,10 @@ func (t *Timer) followClockBack() {
 			t.wheel.put(ms, emptySlot)
 		}
 	})
-	t.loadedFrom, t.checkDuplicatesUntil = max(t.loadedFrom, read), max(t.checkDuplicatesUntil, t.writeTime)
-	t.readTime, t.writeTime = min(read, now), now
+	t.loadedFrom = max(t.loadedFrom, read)
+	t.checkDuplicatesUntil = max(t.checkDuplicatesUntil, t.writeTime)
+	t.readTime = min(read, now)
+	t.writeTime = now
 }
 
 // readChain returns a slot's units, newest first. A chain that leads into an expired file ends there.
@@ -253,7 +256,9 @@ func (t *Timer) deliverUnit(w *slotWork, u *unit) error {
 		}
 	}
 	// A unit that Java wrote has no checksum, so the message has the last word on whether it is due.
-	c.slot, c.roll, c.enqueueMs = w.ms, u.rolls() || t.floor(c.deliverAt) > w.ms, u.writeTime
+	c.slot = w.ms
+	c.roll = u.rolls() || t.floor(c.deliverAt) > w.ms
+	c.enqueueMs = u.writeTime
 	if !t.deliveredBefore(&c) {
 		w.staged = append(w.staged, delivery{request: c})
 		t.beginDelivery(&w.staged[len(w.staged)-1])
@@ -284,7 +289,8 @@ type pendingAck struct {
 }
 
 func (f *pendingAck) add(res *store.PutResult) {
-	f.end, f.pending = max(f.end, res.End), f.pending || res.Pending
+	f.end = max(f.end, res.End)
+	f.pending = f.pending || res.Pending
 }
 
 // errNotReplicated means that the broker is no longer master, so its last deliveries may be truncated.
@@ -354,7 +360,9 @@ func (c *request) parse() error {
 	if err != nil || id < 0 || c.realTopic == "" || c.realTopic == Topic {
 		return fmt.Errorf("%w: its destination is %q, queue %q", errNotTimerMessage, c.realTopic, queue)
 	}
-	c.deliverAt, c.slot, c.realQueue = ms, ms, int32(id)
+	c.deliverAt = ms
+	c.slot = ms
+	c.realQueue = int32(id)
 	// The sender of a deletion is authorized for that topic only.
 	if c.deleteKey != "" && !strings.HasPrefix(c.deleteKey, deleteKey(c.realTopic, "")) {
 		c.deleteKey = deleteKey(c.realTopic, c.deleteKey)
@@ -391,7 +399,8 @@ func (c *request) buildMessage(now int64) *protocol.Message {
 	if c.roll {
 		set(protocol.PropTimerRollTimes, int64(c.rollCount+1))
 	} else {
-		m.Topic, m.QueueID = c.realTopic, c.realQueue
+		m.Topic = c.realTopic
+		m.QueueID = c.realQueue
 	}
 	set(protocol.PropTimerDequeueMs, now)
 	m.PreparedTransactionOffset = 0

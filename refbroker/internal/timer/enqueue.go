@@ -68,7 +68,9 @@ func (t *Timer) enqueue() (n int, err error) {
 				return false
 			}
 		}
-		n, next, seen = n+1, next+1, u.Phys
+		n = n + 1
+		next = next + 1
+		seen = u.Phys
 		return n < enqueueBatch
 	})
 	err = cmp.Or(err, readErr)
@@ -106,7 +108,8 @@ func (t *Timer) moveTo(p *position, next, phys int64) {
 	if t.generation != p.generation {
 		return
 	}
-	p.next, t.next = next, next
+	p.next = next
+	t.next = next
 	i, _ := t.searchEnqueued(phys + 1)
 	t.enqueuedAhead = t.enqueuedAhead[i:]
 	if len(t.enqueuedAhead) == 0 {
@@ -183,7 +186,8 @@ func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (p
 	t.advanceWriteTime()
 	late, open := overdue, t.writeTime
 	if t.slave { // the next master may be behind this one, and its deliveries may replace this one's
-		late, open = overdueOnSlave, min(open, max(t.loadedFrom, t.readTime-lookBack))
+		late = overdueOnSlave
+		open = min(open, max(t.loadedFrom, t.readTime-lookBack))
 	} else if open > c.deliverAt && c.deliverAt >= t.floor(t.now()) {
 		return 0, errNotDue
 	}
@@ -192,7 +196,8 @@ func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (p
 	}
 	at, roll := rollTo(c.deliverAt, t.floor(c.m.StoreTimestamp), t.maxSlotDistance(), t.precision)
 	if at < open {
-		c.slot, c.roll = at, true
+		c.slot = at
+		c.roll = true
 		return late, nil
 	}
 	u := unit{magic: magicDefault, writeTime: min(t.writeTime, at), phys: phys, size: size, topicHash: protocol.JavaHash(c.realTopic)}
@@ -209,7 +214,8 @@ func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (p
 		t.loadedFrom = t.checkpoint.LastReadTimeMs
 	}
 	s, _ := t.wheel.get(at)
-	u.prev, u.delay = s.last, int32(at-u.writeTime)
+	u.prev = s.last
+	u.delay = int32(at - u.writeTime)
 	pos, err := t.units.append(&u)
 	if err != nil {
 		return 0, err

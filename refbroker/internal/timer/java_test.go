@@ -35,7 +35,8 @@ const (
 // javaSettings are those of the Java broker that wrote testdata, and of tests over it.
 func javaSettings() Settings {
 	s := DefaultSettings()
-	s.MappedFileSizeTimerLog, s.TimerRollWindowSlot = 1040, 100
+	s.MappedFileSizeTimerLog = 1040
+	s.TimerRollWindowSlot = 100
 	return s
 }
 
@@ -95,7 +96,8 @@ func sendGolden(t *testing.T) {
 		case i%10 == 4:
 			at = base + 100_000
 		case i%20 == 9:
-			h.Topic, at = fmt.Sprint("T", (i-7)%3), base+2000+int64(i-7)
+			h.Topic = fmt.Sprint("T", (i-7)%3)
+			at = base + 2000 + int64(i-7)
 			h.Properties = string(protocol.AppendProperty(nil, protocol.PropTimerDelUniqKey, h.Topic+"+"+uniq))
 		case i >= goldenMessages-2:
 			at = time.Now().UnixMilli() + 1500
@@ -184,8 +186,11 @@ func javaStore(t *testing.T, dir string) *store.Store {
 	t.Helper()
 	cfg := store.DefaultConfig()
 	cfg.StorePathRootDir = dir
-	cfg.MappedFileSizeCommitLog, cfg.MappedFileSizeConsumeQueue, cfg.MaxMessageSize = 65536, 1000, 32768
-	cfg.MaxHashSlotNum, cfg.MaxIndexNum = 100, 400
+	cfg.MappedFileSizeCommitLog = 65536
+	cfg.MappedFileSizeConsumeQueue = 1000
+	cfg.MaxMessageSize = 32768
+	cfg.MaxHashSlotNum = 100
+	cfg.MaxIndexNum = 400
 	s, err := store.Open(cfg, store.Options{Log: testLog(t)})
 	if err != nil {
 		t.Fatal(err)
@@ -205,7 +210,8 @@ func TestOurFilesAreJavas(t *testing.T) {
 	if *updateGolden {
 		writeGolden(t, golden)
 	}
-	theirs, ours := unpack(t, golden), unpack(t, golden)
+	theirs := unpack(t, golden)
+	ours := unpack(t, golden)
 	for _, name := range []string{"timerlog", "timerwheel", "config"} {
 		if err := os.RemoveAll(filepath.Join(ours, name)); err != nil {
 			t.Fatal(err)

@@ -135,7 +135,8 @@ func (l *unitLog) append(u *unit) (int64, error) {
 		if _, err := f.file.WriteAt(l.buf, l.writePos-f.base); err != nil {
 			return 0, fmt.Errorf("end a file of the timer log: %w", err)
 		}
-		l.writePos, f = f.base+l.fileSize, nil
+		l.writePos = f.base + l.fileSize
+		f = nil
 	}
 	if f == nil {
 		var err error
@@ -320,7 +321,8 @@ func (r *unitReader) fill(pos int64) error {
 	if _, err := f.file.ReadAt(b, from-f.base); err != nil {
 		return fmt.Errorf("read the timer log: %w", err)
 	}
-	r.base, r.buf = from, b
+	r.base = from
+	r.buf = b
 	return nil
 }
 

@@ -123,6 +123,7 @@ func (c *Counts) Replace(text []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.dirty = c.dirty || version != c.version
-	c.version, c.table = version, table
+	c.version = version
+	c.table = table
 	return nil
 }

@@ -45,7 +45,10 @@ type logStore struct {
 }
 
 // rejectAfter fails the appends after the next n.
-func (s *logStore) rejectAfter(n int, status store.Status) { s.spare, s.fail = n, status }
+func (s *logStore) rejectAfter(n int, status store.Status) {
+	s.spare = n
+	s.fail = status
+}
 
 type record struct {
 	phys int64
@@ -108,8 +111,11 @@ func (s *logStore) Append(m *protocol.Message) store.PutResult {
 	if s.fail != store.PutOK && s.spare < 0 {
 		return store.PutResult{Status: s.fail}
 	}
-	m.StoreTimestamp, m.StoreHost, m.BornHost = *s.now, anyHost, anyHost
-	m.QueueOffset, m.PhysicalOffset = 0, s.end
+	m.StoreTimestamp = *s.now
+	m.StoreHost = anyHost
+	m.BornHost = anyHost
+	m.QueueOffset = 0
+	m.PhysicalOffset = s.end
 	if m.Topic == Topic {
 		m.QueueOffset = int64(len(s.queue))
 		s.queue = append(s.queue, len(s.records))
@@ -198,7 +204,8 @@ const start = int64(1_700_000_000_000)
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{t: t, r: rand.New(rand.NewPCG(seed, 1)), now: start, disk: vfstest.NewDisk(seed, 0.3), set: DefaultSettings()}
 	w.store = &logStore{t: t, now: &w.now}
-	w.set.MappedFileSizeTimerLog, w.set.TimerRollWindowSlot = 600, 20
+	w.set.MappedFileSizeTimerLog = 600
+	w.set.TimerRollWindowSlot = 20
 	w.open()
 	return w
 }

@@ -320,7 +320,8 @@ func checkGolden(t *testing.T, s *store.Store, begin int64, late bool) {
 func TestClockIsSetBack(t *testing.T) {
 	t.Parallel()
 	for i, downtime := range []int64{0, 0, 40_000, 40_000} {
-		w, flushed := newWorld(t, 1), i%2 == 1
+		w := newWorld(t, 1)
+		flushed := i%2 == 1
 		seconds := func(n int) {
 			for range n {
 				w.pass(w.timer)

@@ -20,7 +20,8 @@ func (t *Timer) recover(fresh bool) error {
 	switch at := c.LastReadTimeMs; {
 	case at < 0 || at > t.writeTime+lookBack || at%minPrecisionMs != 0:
 		t.log.Warn("the timer's checkpoint has an invalid time: checking every slot", "time", at)
-		c.LastReadTimeMs, delivered = 0, 0
+		c.LastReadTimeMs = 0
+		delivered = 0
 	case at > t.writeTime: // the clock was set back
 		c.LastReadTimeMs = t.writeTime
 	}
@@ -66,7 +67,8 @@ func (t *Timer) saveLoweredOffset() {
 	if c.MasterTimerQueueOffset <= t.opt.Store.MaxOffset(Topic, 0) {
 		return
 	}
-	c.LastTimerQueueOffset, c.MasterTimerQueueOffset = t.next, t.next
+	c.LastTimerQueueOffset = t.next
+	c.MasterTimerQueueOffset = t.next
 	if err := t.checkpointFile.write(c, true); err != nil { // a failing disk must not prevent the start, and the next flush tries again
 		t.log.Error("the timer's corrected offset is not saved", "err", err)
 	}
@@ -88,7 +90,9 @@ func (t *Timer) loadUnits(from, logEnd int64) error {
 	c := &t.checkpoint
 	t.flushed = min(c.LastTimerLogFlushPos, r.end) // the rest may be in the page cache only
 	t.setOffset(&r)
-	c.LastTimerLogFlushPos, c.LastTimerQueueOffset, c.MasterTimerQueueOffset = t.flushed, t.next, t.next
+	c.LastTimerLogFlushPos = t.flushed
+	c.LastTimerQueueOffset = t.next
+	c.MasterTimerQueueOffset = t.next
 	t.incomplete = false
 	return r.collectEnqueued()
 }
@@ -154,15 +158,20 @@ func (r *recovery) findEnd(limit int64) error {
 			lost++
 			return false
 		}
-		before.last, before.found = r.last, r.found
-		at, r.last, r.found = pos, u, true
+		before.last = r.last
+		before.found = r.found
+		at = pos
+		r.last = u
+		r.found = true
 		return true
 	})
 	if err != nil {
 		return err
 	}
 	if r.found && t.isTorn(&r.last) {
-		end, r.last, r.found = at, before.last, before.found
+		end = at
+		r.last = before.last
+		r.found = before.found
 	}
 	r.end = end
 	if lost > 0 {
@@ -225,8 +234,11 @@ func (r *recovery) repairSlots() error {
 // hold another time; if that time is past, the unit joins it. A unit that does not fit in the wheel goes into
 // the current slot, to be delivered or rolled from there.
 func (r *recovery) placeUnit(pos int64, u unit) error {
-	t, w, was := r.t, r.t.wheel, u
-	pending, due := t.checkpoint.LastReadTimeMs, u.due()
+	t := r.t
+	w := r.t.wheel
+	was := u
+	pending := t.checkpoint.LastReadTimeMs
+	due := u.due()
 	at := w.occupant(due, pending)
 	if at != due && at > t.writeTime || at >= t.writeTime+w.slots/2*w.precision {
 		at = w.occupant(t.writeTime, pending)
@@ -235,7 +247,8 @@ func (r *recovery) placeUnit(pos int64, u unit) error {
 		if due > t.writeTime {
 			u.magic |= magicRoll
 		}
-		u.writeTime, u.delay = at, 0
+		u.writeTime = at
+		u.delay = 0
 	}
 	if s, _ := w.get(u.due()); max(s.last, u.prev) >= t.units.minPos() {
 		u.prev = s.last
@@ -263,7 +276,8 @@ func (t *Timer) setOffset(r *recovery) {
 		}
 	}
 	next = min(next, t.checkpoint.MasterTimerQueueOffset)
-	lowest, highest := t.opt.Store.MinOffset(Topic, 0), t.opt.Store.MaxOffset(Topic, 0)
+	lowest := t.opt.Store.MinOffset(Topic, 0)
+	highest := t.opt.Store.MaxOffset(Topic, 0)
 	if next < lowest && !r.damaged || next > highest {
 		t.log.Warn("the timer's saved offset is outside its topic", "saved", next, "min", lowest, "max", highest)
 	}

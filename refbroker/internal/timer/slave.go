@@ -8,7 +8,8 @@ package timer
 func (t *Timer) Pause() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.slave, t.masterOffset = true, 0
+	t.slave = true
+	t.masterOffset = 0
 	t.generation++ // a slot that is half delivered may get more messages
 }
 
@@ -62,7 +63,8 @@ func (t *Timer) SyncCheckpoint(master Checkpoint) error {
 	}
 	t.masterOffset = master.MasterTimerQueueOffset
 	t.delivered = t.delivered || read > t.readTime // the master's deliveries must be on disk before this time
-	t.readTime, t.writeTime = read, read
+	t.readTime = read
+	t.writeTime = read
 	t.checkpoint.DataVersion = master.DataVersion
 	t.NotifyArrival()
 	return nil
@@ -103,7 +105,9 @@ func (t *Timer) rebuildSlots(from int64) error {
 	for _, ms := range all {
 		t.wheel.put(ms, emptySlot)
 	}
-	t.readTime, t.loadedFrom, t.checkpoint.LastReadTimeMs = from, from, from
+	t.readTime = from
+	t.loadedFrom = from
+	t.checkpoint.LastReadTimeMs = from
 	t.enqueuedAhead = nil
 	return t.loadUnits(t.units.minPos(), t.opt.Store.MaxPhysical())
 }
@@ -116,7 +120,8 @@ func (t *Timer) rereadFrom(next int64) error {
 		return nil
 	}
 	t.generation++
-	t.next, t.enqueuedAhead = next, nil
+	t.next = next
+	t.enqueuedAhead = nil
 	r := recovery{t: t, from: t.units.writePos}
 	return r.collectEnqueued()
 }

@@ -180,7 +180,8 @@ func TestRewind(t *testing.T) {
 	w := newWorld(t, 1)
 	w.putAt(start+1000, "m", "")
 	w.pass(w.timer)
-	before, successor := w.store.end, w.timer.Progress()
+	before := w.store.end
+	successor := w.timer.Progress()
 	w.now = start + 5000
 	w.pass(w.timer)
 	w.timer.Pause()
@@ -253,11 +254,13 @@ func TestSlotOfFormerTerm(t *testing.T) {
 	w.putAt(start+1000, "early", "")
 	w.putAt(start+3000, "late", "")
 	w.pass(w.timer)
-	before, successor := w.store.end, w.timer.Progress()
+	before := w.store.end
+	successor := w.timer.Progress()
 	w.now = start + 2000
 	w.pass(w.timer)
 	w.now = start + 4000
-	w.store.late, w.store.deposed = 1, w.timer.Pause
+	w.store.late = 1
+	w.store.deposed = w.timer.Pause
 	if _, err := w.timer.dequeue(); !errors.Is(err, errNotReplicated) {
 		t.Fatal(err)
 	}

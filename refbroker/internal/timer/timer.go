@@ -138,7 +138,8 @@ type Timer struct {
 
 // Open loads and recovers the timer of an open store.
 func Open(opt Options) (*Timer, error) {
-	opt.FS, opt.Log = cmp.Or(opt.FS, vfs.OS), cmp.Or(opt.Log, slog.Default())
+	opt.FS = cmp.Or(opt.FS, vfs.OS)
+	opt.Log = cmp.Or(opt.Log, slog.Default())
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
@@ -358,7 +359,9 @@ func (t *Timer) capture() (Checkpoint, bool) {
 		// The time tells the next start or master how far to check for duplicates.
 		c.DataVersion.Next(0, max(t.now(), t.checkDuplicatesUntil))
 	}
-	c.LastReadTimeMs, c.LastTimerQueueOffset, c.MasterTimerQueueOffset = t.readTime, t.next, t.next
+	c.LastReadTimeMs = t.readTime
+	c.LastTimerQueueOffset = t.next
+	c.MasterTimerQueueOffset = t.next
 	return c, moved
 }
 
@@ -371,14 +374,16 @@ func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
 		}
 	}
 	t.mu.Lock()
-	wrote, slots := t.units.writePos, t.wheel.takeDirty()
+	wrote := t.units.writePos
+	slots := t.wheel.takeDirty()
 	sync := t.units.syncFrom(t.flushed)
 	t.mu.Unlock()
 	if wrote > t.flushed {
 		if err := sync(); err != nil {
 			return false, t.fail(err)
 		}
-		t.flushed, worked = wrote, true
+		t.flushed = wrote
+		worked = true
 	}
 	if err := t.wheel.write(slots, &t.mu); err != nil {
 		return false, err // not fatal: a full disk may have space later
@@ -392,7 +397,8 @@ func (t *Timer) flushFiles(commitLog bool) (worked bool, err error) {
 		if err := t.syncDirs(); err != nil {
 			return false, t.fail(err)
 		}
-		t.dirsSynced, worked = true, true
+		t.dirsSynced = true
+		worked = true
 	}
 	return worked || len(slots) > 0, nil
 }
@@ -455,7 +461,9 @@ func (t *Timer) Progress() Checkpoint {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.checkpoint
-	c.LastReadTimeMs, c.LastTimerQueueOffset, c.MasterTimerQueueOffset = t.readTime, t.next, t.next
+	c.LastReadTimeMs = t.readTime
+	c.LastTimerQueueOffset = t.next
+	c.MasterTimerQueueOffset = t.next
 	return c
 }
 
@@ -483,7 +491,8 @@ func (r *rateMeter) rotate(now int64) {
 		if passed < 10_000 {
 			r.last = float64(r.count) * 1000 / float64(passed)
 		}
-		r.from, r.count = now, 0
+		r.from = now
+		r.count = 0
 	}
 }
 

@@ -101,7 +101,8 @@ func (w *wheel) load(from, now int64) (damaged int, _ error) {
 // clearInvalid clears the slots of a chunk that have a wrong checksum or an impossible time, and returns their number.
 // Precisions differ by at least a factor of two, so times written with another precision are decades off.
 func (w *wheel) clearInvalid(b []byte, first, now int64) (damaged int) {
-	lowest, highest := now/3*2/w.precision, now/2*3/w.precision
+	lowest := now / 3 * 2 / w.precision
+	highest := now / 2 * 3 / w.precision
 	for i := first; len(b) > 0; i, b = i+1, b[slotSize:] {
 		if t := int64(be.Uint64(b)); t != 0 && (t < lowest || t > highest || t%w.slots != i || !checksumMatches(b, offSlotCRC)) {
 			clear(b[:slotSize])

@@ -106,7 +106,8 @@ func (f *osFile) writeZeros(off, n int64) error {
 	if err != nil || n <= 0 { // the length must not change
 		return err
 	}
-	zeros, b := make([]byte, min(n, 1<<20)), make([]byte, min(n, 1<<20))
+	zeros := make([]byte, min(n, 1<<20))
+	b := make([]byte, min(n, 1<<20))
 	for n > 0 {
 		k := min(n, int64(len(zeros)))
 		if _, err := f.ReadAt(b[:k], off); err != nil || !bytes.Equal(b[:k], zeros[:k]) {

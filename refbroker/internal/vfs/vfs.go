@@ -191,7 +191,8 @@ func WriteFile(fsys FS, path string, b []byte, sync bool) error {
 // No crash leaves only one of the two files, because damage to that file could not be told from the loss of both. While path does
 // not exist yet, its temporary file takes its place; see FinishFirstWrite.
 func WriteWithBackup(fsys FS, path string, b []byte) error {
-	tmp, dir := path+".tmp", filepath.Dir(path)
+	tmp := path + ".tmp"
+	dir := filepath.Dir(path)
 	_, err := fsys.Stat(path)
 	isFirst := errors.Is(err, fs.ErrNotExist)
 	if err = writeNew(fsys, tmp, b, true); err == nil && isFirst {

@@ -108,7 +108,8 @@ func TestHolesStay(t *testing.T) {
 func TestLockOfOldSystems(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "lock")
-	first, second := create(t, OS, path).(*osFile), create(t, OS, path)
+	first := create(t, OS, path).(*osFile)
+	second := create(t, OS, path)
 	if err := first.setLock(unix.F_SETLK, unix.F_WRLCK); err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +121,8 @@ func TestLockOfOldSystems(t *testing.T) {
 func TestLockExcludes(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "lock")
-	first, second := create(t, OS, path), create(t, OS, path)
+	first := create(t, OS, path)
+	second := create(t, OS, path)
 	if err := first.Lock(); err != nil {
 		t.Fatal(err)
 	}

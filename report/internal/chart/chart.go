@@ -40,7 +40,10 @@ type Chart struct {
 }
 
 // SetTime makes the horizontal axis a range of a run's time.
-func (c *Chart) SetTime(a TimeAxis) { c.Time, c.X = &a, a.Scale }
+func (c *Chart) SetTime(a TimeAxis) {
+	c.Time = &a
+	c.X = a.Scale
+}
 
 // Fit gives the chart a vertical axis that holds its series, and describes them. It returns nil if there are none.
 func (c *Chart) Fit(l locale.Language, u Unit) *Chart {
@@ -118,7 +121,8 @@ func (c *Chart) SVG(s Size, id string, standalone bool) []byte {
 	p := c.plot(s)
 	_, sketch := s.newCanvas()
 	data := p.DataCanvas(sketch)
-	phases, markers := c.placeLabels(c.Bands, inkMuted, data), c.placeLabels(c.markerBands(), inkText, data)
+	phases := c.placeLabels(c.Bands, inkMuted, data)
+	markers := c.placeLabels(c.markerBands(), inkText, data)
 	room := vg.Length(headRoom)
 	if len(c.stacks) > 0 { // their rows must not shrink, but their axis has no labels
 		room = barAxis - 12
@@ -167,21 +171,31 @@ func (c *Chart) plot(s Size) *plot.Plot {
 		l.addTo(p)
 	}
 	// Adding a line widens the axes, so restore them.
-	p.X.Min, p.X.Max, p.Y.Min, p.Y.Max = x.Min, x.Max, c.Y.Min, c.Y.Max
+	p.X.Min = x.Min
+	p.X.Max = x.Max
+	p.Y.Min = c.Y.Min
+	p.Y.Max = c.Y.Max
 	return p
 }
 
 func setAxis(a *plot.Axis, s Scale) {
-	a.Min, a.Max, a.Scale, a.Tick.Marker = s.Min, s.Max, s, s
+	a.Min = s.Min
+	a.Max = s.Max
+	a.Scale = s
+	a.Tick.Marker = s
 	a.Padding = 0
-	a.Label.Text, a.Label.TextStyle = s.title, textStyle(inkMuted, fontTick)
-	a.Label.TextStyle.XAlign, a.Label.TextStyle.YAlign = draw.XCenter, draw.YBottom
+	a.Label.Text = s.title
+	a.Label.TextStyle = textStyle(inkMuted, fontTick)
+	a.Label.TextStyle.XAlign = draw.XCenter
+	a.Label.TextStyle.YAlign = draw.YBottom
 	a.LineStyle = draw.LineStyle{Color: inkMuted, Width: 0.8}
 	a.Tick.LineStyle = a.LineStyle
 	a.Tick.Length = 5
-	x, y := a.Tick.Label.XAlign, a.Tick.Label.YAlign
+	x := a.Tick.Label.XAlign
+	y := a.Tick.Label.YAlign
 	a.Tick.Label = textStyle(inkText, fontTick)
-	a.Tick.Label.XAlign, a.Tick.Label.YAlign = x, y
+	a.Tick.Label.XAlign = x
+	a.Tick.Label.YAlign = y
 }
 
 // LegendEntry explains a series or a shade.

@@ -41,7 +41,8 @@ func TestAxes(t *testing.T) {
 	t.Parallel()
 	check := func(name string, s Scale, low, high float64) {
 		t.Helper()
-		labels, last := 0, math.Inf(-1)
+		labels := 0
+		last := math.Inf(-1)
 		for _, tick := range s.ticks {
 			if tick.Value <= last {
 				t.Errorf("%s: ticks do not rise: %v", name, s.ticks)
@@ -148,7 +149,8 @@ func TestLinesBreakAtGaps(t *testing.T) {
 		{nil, "[]", "[]"},
 	} {
 		l := Series{Points: c.pts}
-		parts, standalone := []int{}, []int{}
+		parts := []int{}
+		standalone := []int{}
 		for _, p := range l.segments() {
 			parts = append(parts, len(p))
 		}

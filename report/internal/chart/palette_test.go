@@ -67,7 +67,8 @@ func TestColourBlindReadersCanTellSeriesApart(t *testing.T) {
 	distance := func(vision [3][3]float64, a, b string) float64 {
 		var d [3]float64
 		toXYZ := [3][3]float64{{0.434, 0.376, 0.190}, {0.213, 0.715, 0.072}, {0.018, 0.109, 0.873}} // relative to white
-		p, q := times(toXYZ, times(vision, linearRGB(t, a))), times(toXYZ, times(vision, linearRGB(t, b)))
+		p := times(toXYZ, times(vision, linearRGB(t, a)))
+		q := times(toXYZ, times(vision, linearRGB(t, b)))
 		for i := range d {
 			d[i] = math.Cbrt(p[i]) - math.Cbrt(q[i])
 		}
@@ -92,7 +93,8 @@ func TestColourBlindReadersCanTellSeriesApart(t *testing.T) {
 				lineA, a := appearance(one)
 				lineB, b := appearance(other)
 				for name, vision := range visions {
-					light, dark := distance(vision, a.light, b.light), distance(vision, a.dark, b.dark)
+					light := distance(vision, a.light, b.light)
+					dark := distance(vision, a.dark, b.dark)
 					if min(light, dark) < 10 || slices.Equal(lineA.dashes, lineB.dashes) {
 						t.Errorf("%s: %s and %s are %.0f apart, and %.0f in the dark", name, a.class, b.class, light, dark)
 					}

@@ -40,7 +40,8 @@ func (d backdrop) Plot(c draw.Canvas, p *plot.Plot) {
 // drawBands shades every second phase.
 func (d backdrop) drawBands(c draw.Canvas, x *plot.Axis, tx transform) {
 	for i, ph := range d.Bands {
-		left, right := max(c.Min.X, tx(ph.From)), min(c.Max.X, tx(ph.To))
+		left := max(c.Min.X, tx(ph.From))
+		right := min(c.Max.X, tx(ph.To))
 		if i%2 == 0 && right > left {
 			c.FillPolygon(inkBand, []vg.Point{
 				{X: left, Y: c.Min.Y}, {X: right, Y: c.Min.Y}, {X: right, Y: c.Max.Y}, {X: left, Y: c.Max.Y},
@@ -68,7 +69,8 @@ var rejectedLine = draw.LineStyle{Color: inkBad, Width: 5}
 // failed sends would cross it in the plot.
 func (d backdrop) drawRejected(c draw.Canvas, tx transform) {
 	for _, b := range d.Rejected {
-		left, right := max(c.Min.X, tx(b.From)), min(c.Max.X, tx(b.To))
+		left := max(c.Min.X, tx(b.From))
+		right := min(c.Max.X, tx(b.To))
 		y := c.Min.Y + 2.5
 		c.StrokeLine2(rejectedLine, left, y, max(right, left+2), y)
 	}
@@ -94,7 +96,8 @@ func (d backdrop) drawBars(c draw.Canvas, tx, ty transform) {
 	for _, one := range d.Bars {
 		middle := ty(float64(len(d.Rows)-one.row) - 0.5)
 		text := middle + 1.5 // as the labels of the axis
-		left, right := tx(one.from), max(tx(one.To), tx(one.from)+1.5)
+		left := tx(one.from)
+		right := max(tx(one.To), tx(one.from)+1.5)
 		const half = barRow/2 - 3.5
 		_, ink := appearance(one.style)
 		c.FillPolygon(ink, []vg.Point{
@@ -154,9 +157,11 @@ func (c *Chart) placeLabels(bands []Band, ink palette, data draw.Canvas) labelSt
 func (c *Chart) placeEvery(nth int, bands []Band, data draw.Canvas) (labelStrip, bool) {
 	var out labelStrip
 	var ends [maxRows]vg.Length
-	st, span := textStyle(inkMuted, fontTick), c.X(Wide.ticks)
+	st := textStyle(inkMuted, fontTick)
+	span := c.X(Wide.ticks)
 	for i := 0; i < len(bands); i += nth {
-		from, to := max(bands[i].From, span.Min), min(bands[i].To, span.Max)
+		from := max(bands[i].From, span.Min)
+		to := min(bands[i].To, span.Max)
 		if to < from || to == from && bands[i].To > bands[i].From {
 			continue
 		}

@@ -125,7 +125,8 @@ func LogLatencyScale(low, high float64, n int) Scale {
 	s := Scale{Log: true, Min: logFloor(low), Max: roundUp(high, 1, 2, 5), Format: locale.Micros[float64]}
 	wide := math.Log10(s.Max/s.Min) > float64(n)/3
 	if wide { // only decades are labelled, so end the axis on decades
-		s.Min, s.Max = decadeOf(s.Min), math.Pow(10, math.Ceil(math.Log10(s.Max)))
+		s.Min = decadeOf(s.Min)
+		s.Max = math.Pow(10, math.Ceil(math.Log10(s.Max)))
 	}
 	return s.withLogTicks(wide, func(v float64) string { return Tick(s.Format(v)) })
 }

@@ -106,7 +106,8 @@ func Range(lines []Series) (low, high float64) {
 	for _, l := range lines {
 		for _, p := range l.Points {
 			if !math.IsNaN(p.Y) {
-				low, high = min(low, p.Y), max(high, p.Y)
+				low = min(low, p.Y)
+				high = max(high, p.Y)
 			}
 		}
 	}

@@ -49,7 +49,8 @@ func (s Shade) Plot(c draw.Canvas, p *plot.Plot) {
 // fill draws rectangles as one path. The client's share is also hatched, to differ without colour.
 func (s Shade) fill(c draw.Canvas, all ...vg.Rectangle) {
 	var area, hatch vg.Path
-	step, width := vg.Length(8), vg.Length(0.25)
+	step := vg.Length(8)
+	width := vg.Length(0.25)
 	if s.Hatched {
 		step, width = 3.3, 1.2
 	}

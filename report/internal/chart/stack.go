@@ -25,7 +25,8 @@ func (c *Chart) AddStacks(title string, format func(float64) string, bars [][]Se
 	c.stacks = append(c.stacks, stackPanel{bars, format})
 	panels := float64(len(c.stacks))
 	c.Bands = append(c.Bands, Band{title, panels - 1, panels})
-	c.X, c.Y = func(int) Scale { return Scale{Max: panels} }, RowScale(c.Rows)
+	c.X = func(int) Scale { return Scale{Max: panels} }
+	c.Y = RowScale(c.Rows)
 	for i, name := range c.Rows { // a wider fallback font must not push the end of a name under its bar
 		c.Y.ticks[i].Label += strings.Repeat(" ", len(name)/4)
 	}
@@ -37,7 +38,8 @@ func (d backdrop) drawStacks(c draw.Canvas, tx, ty transform) {
 	st.YAlign = draw.YCenter
 	for panel, p := range d.stacks {
 		bars := p.bars
-		totals, longest := make([]float64, len(bars)), 1.
+		totals := make([]float64, len(bars))
+		longest := 1.
 		for row, bar := range bars {
 			for _, s := range bar {
 				totals[row] += s.Value
@@ -46,7 +48,8 @@ func (d backdrop) drawStacks(c draw.Canvas, tx, ty transform) {
 		}
 		labelRoom := st.Width(p.format(longest)) + 14
 		for row, bar := range bars {
-			x, y := tx(float64(panel)), ty(float64(len(bars)-row)-0.5)
+			x := tx(float64(panel))
+			y := ty(float64(len(bars)-row) - 0.5)
 			for _, s := range bar {
 				width := max(0, tx(1)-tx(0)-labelRoom) * vg.Length(s.Value/longest)
 				gap := min(1, width/4) // separates neighbours without relying on colour

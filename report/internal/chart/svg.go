@@ -44,7 +44,10 @@ func (c *svgCanvas) Translate(vg.Point)                     {}
 func (c *svgCanvas) Scale(_, _ float64)                     {}
 func (c *svgCanvas) DrawImage(vg.Rectangle, image.Image)    {}
 func (c *svgCanvas) Push()                                  { c.saved = append(c.saved, c.pen) }
-func (c *svgCanvas) Pop()                                   { c.pen, c.saved = c.saved[len(c.saved)-1], c.saved[:len(c.saved)-1] }
+func (c *svgCanvas) Pop() {
+	c.pen = c.saved[len(c.saved)-1]
+	c.saved = c.saved[:len(c.saved)-1]
+}
 
 func (c *svgCanvas) SetColor(to color.Color) {
 	if ink, ok := to.(palette); ok {
@@ -118,7 +121,8 @@ func escape(s string) string {
 // what the axes enclose, and data-range the seconds at the ends of a time axis.
 func (c *Chart) frame(drawing []byte, s Size, data vg.Rectangle, id string, standalone bool) []byte {
 	b := fmt.Appendf(nil, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %g %g"`, s.width, s.height)
-	style, h := "", vg.Length(s.height)
+	style := ""
+	h := vg.Length(s.height)
 	if standalone {
 		style = "<style>" + string(ThemeCSS()) + "</style>\n"
 		b = fmt.Appendf(b, ` width="%g" height="%g"`, s.width, s.height)

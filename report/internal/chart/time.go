@@ -31,7 +31,8 @@ func (a TimeAxis) Scale(n int) Scale {
 	if i := slices.IndexFunc(timeSteps, func(step float64) bool { return length/step <= float64(n) }); i >= 0 {
 		step = timeSteps[i]
 	}
-	shift, label := 0.0, func(v float64) string { return formatElapsed(int(v), s.Max, step) }
+	shift := 0.0
+	label := func(v float64) string { return formatElapsed(int(v), s.Max, step) }
 	if !a.Start.IsZero() {
 		// The offset at the start holds throughout, as the title states it, even if daylight saving time ends.
 		_, offset := a.Start.Zone()

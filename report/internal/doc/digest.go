@@ -147,7 +147,9 @@ func (d *Digest) Thresholds(t *Table) {
 	if t == nil {
 		return
 	}
-	l, own, folded := d.Options.Lang, *t, map[string][]string{}
+	l := d.Options.Lang
+	own := *t
+	folded := map[string][]string{}
 	own.Rows = nil
 	width := 0
 	for _, r := range t.Rows {
@@ -187,7 +189,8 @@ func (d *Digest) thresholdRows(t *Table) {
 		mark, _, _ := strings.Cut(r.Cells[0].Text, " ")
 		text := d.Options.Paint(tty.Bad, tty.Truncate("  "+mark+" "+metricOf(r.Cells[1].Text), d.Options.Columns()))
 		if n := len(packed) - 1; n >= 0 && tty.Width(packed[n].lines[0]+text) <= d.Options.Columns() {
-			packed[n].lines[0], packed[n].items = packed[n].lines[0]+text, packed[n].items+1
+			packed[n].lines[0] = packed[n].lines[0] + text
+			packed[n].items = packed[n].items + 1
 		} else {
 			packed = append(packed, entry{[]string{text}, Failure, 1})
 		}
@@ -199,7 +202,8 @@ func (d *Digest) thresholdRows(t *Table) {
 func (d *Digest) End(footer ...string) string {
 	rank, gaps := Detail, len(d.blocks)
 	for {
-		lines, height := append(d.layout(gaps), footer...), 0
+		lines := append(d.layout(gaps), footer...)
+		height := 0
 		for _, line := range lines {
 			height += 1 + max(0, tty.Width(line)-1)/d.Options.Columns()
 		}
@@ -231,7 +235,9 @@ func (d *Digest) omit(rank Rank) bool {
 			}
 		}
 		if lines > most {
-			longest, most, at = b, lines, last
+			longest = b
+			most = lines
+			at = last
 		}
 	}
 	if longest == nil {
@@ -246,7 +252,8 @@ func (d *Digest) omit(rank Rank) bool {
 }
 
 func (d *Digest) layout(gaps int) (lines []string) {
-	l, omitted := d.Options.Lang, []string(nil)
+	l := d.Options.Lang
+	omitted := []string(nil)
 	for _, b := range d.blocks {
 		if len(b.entries) > 0 && b.spaced && gaps > 0 {
 			lines, gaps = append(lines, ""), gaps-1

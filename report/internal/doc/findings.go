@@ -16,7 +16,8 @@ func (d *Digest) Findings(all []Note) {
 			facts = append(facts, d.render(func(w *TextWriter) { w.writeFindingFact(f) })...)
 		}
 		d.Lines(factsRank, facts...)
-		titleRank, factsRank = Essential, Explanation
+		titleRank = Essential
+		factsRank = Explanation
 	}
 }
 

@@ -174,7 +174,8 @@ func (v *Document) FailureTables() []Table {
 	}
 	more := *t
 	t.Rows, more.Rows = t.Rows[:maxOpenFailures], t.Rows[maxOpenFailures:]
-	more.Caption, more.Collapsed = v.Lang.Sprintf("%d more", len(more.Rows)), true
+	more.Caption = v.Lang.Sprintf("%d more", len(more.Rows))
+	more.Collapsed = true
 	return []Table{*t, more}
 }
 
@@ -195,7 +196,8 @@ func needsRow(c *chart.Chart) bool {
 // inlineCharts draws each chart for the first place in which the document names it. The charts of one place stand
 // in pairs, after those that need a row to themselves; the first of an odd number has one too.
 func inlineCharts(v *Document, charts []*chart.Chart) map[string][]inlineChart {
-	out, unplaced := map[string][]inlineChart{}, map[string]*chart.Chart{}
+	out := map[string][]inlineChart{}
+	unplaced := map[string]*chart.Chart{}
 	for _, c := range charts {
 		unplaced[c.Name] = c
 	}
@@ -209,7 +211,8 @@ func inlineCharts(v *Document, charts []*chart.Chart) map[string][]inlineChart {
 			if i >= len(alone) {
 				size = chart.Half
 			}
-			w, n := c.SVG(size, name+"-wide", false), c.SVG(chart.Narrow, name+"-narrow", false)
+			w := c.SVG(size, name+"-wide", false)
+			n := c.SVG(chart.Narrow, name+"-narrow", false)
 			// Package chart has escaped every name in the SVG.
 			out[s.ID] = append(out[s.ID], inlineChart{name, c.Title, c.Hover(), size == chart.Half, template.HTML(w), template.HTML(n)})
 			delete(unplaced, name)

@@ -118,7 +118,8 @@ func (w *TextWriter) writeFacts(facts []Fact, indent string) {
 func (w *TextWriter) writeHeadline(h Headline, all []Headline) {
 	label, value := 0, 0
 	for _, n := range all {
-		label, value = max(label, tty.Width(n.Label)), max(value, tty.Width(n.Value))
+		label = max(label, tty.Width(n.Label))
+		value = max(value, tty.Width(n.Value))
 	}
 	style := tty.Bold
 	if h.Bad {
@@ -186,7 +187,8 @@ func (w *TextWriter) writeBody(t Table, r Row, widths []int) {
 }
 
 func (w *TextWriter) writeRow(t Table, cells []string, widths []int, style string) {
-	lines, height := make([][]string, len(cells)), 0
+	lines := make([][]string, len(cells))
+	height := 0
 	for i, c := range cells {
 		lines[i] = wrapCell(c, widths[i], isProseColumn(t, i))
 		height = max(height, len(lines[i]))
@@ -252,16 +254,20 @@ const maxWordWidth = 24
 // fitColumns returns column widths that fit into room, if there are any. Headings shrink first, then the widest
 // text column.
 func fitColumns(t Table, room int) (widths []int, ok bool) {
-	body, minWidths := make([]int, len(t.Head)), make([]int, len(t.Head))
+	body := make([]int, len(t.Head))
+	minWidths := make([]int, len(t.Head))
 	for _, r := range t.Rows {
 		for i, c := range r.Texts() {
-			body[i], minWidths[i] = max(body[i], tty.Width(c)), max(minWidths[i], longestUnbreakable(c))
+			body[i] = max(body[i], tty.Width(c))
+			minWidths[i] = max(minWidths[i], longestUnbreakable(c))
 		}
 	}
 	widths = slices.Clone(body)
 	for i, h := range t.Head {
 		if !t.HiddenHead {
-			widths[i], body[i], minWidths[i] = max(body[i], tty.Width(h)), max(body[i], longestUnbreakable(h)), max(minWidths[i], longestUnbreakable(h))
+			widths[i] = max(body[i], tty.Width(h))
+			body[i] = max(body[i], longestUnbreakable(h))
+			minWidths[i] = max(minWidths[i], longestUnbreakable(h))
 		}
 		if !isTextColumn(t, i) {
 			minWidths[i] = body[i]

@@ -14,7 +14,8 @@ func Group[T any](all []T, key func(T) string) (groups [][]T) {
 	for _, one := range all {
 		k := key(one)
 		if _, known := index[k]; !known {
-			index[k], groups = len(groups), append(groups, nil)
+			index[k] = len(groups)
+			groups = append(groups, nil)
 		}
 		groups[index[k]] = append(groups[index[k]], one)
 	}

@@ -29,7 +29,8 @@ func DurabilityLevel(l locale.Language, d *results.Durability) string {
 
 // DurabilityReason returns the settings from which a promise follows, and its limits.
 func DurabilityReason(l locale.Language, d *results.Durability) string {
-	settings, note := locale.Clean(d.SettingsText()), l.Message(d.Note)
+	settings := locale.Clean(d.SettingsText())
+	note := l.Message(d.Note)
 	if settings == "" || note == "" {
 		return settings + note
 	}

@@ -22,7 +22,8 @@ import (
 // Contrast returns the WCAG 2 contrast ratio of two colours.
 func Contrast(t *testing.T, a, b string) float64 {
 	t.Helper()
-	x, y := luminance(t, a), luminance(t, b)
+	x := luminance(t, a)
+	y := luminance(t, b)
 	return (max(x, y) + 0.05) / (min(x, y) + 0.05)
 }
 

@@ -64,9 +64,11 @@ func Stalled() Spec {
 	m.Edit = func(r *results.Run) {
 		r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{
 			"The generator was late: p99 lateness 41.2 ms, allowed 10 ms. Give it more processor time or lower the rate."}}
-		r.Thresholds[0].Passed, r.Thresholds[0].Actual = false, "812 ms"
+		r.Thresholds[0].Passed = false
+		r.Thresholds[0].Actual = "812 ms"
 		r.Thresholds[0].Blame = results.PartyGenerator
-		r.Ledger.Lost, r.Ledger.Duplicated = 2, 1
+		r.Ledger.Lost = 2
+		r.Ledger.Duplicated = 1
 		r.Ledger.Violations = []results.Violation{
 			{Kind: "lost", Group: "orders", Producer: 3, Sequence: 71_234, Broker: "broker-a", Queue: 2, Offset: 9_120},
 			{Kind: "lost", Group: "orders", Producer: 0, Sequence: 71_235, Broker: "broker-a", Queue: 3, Offset: 9_121},
@@ -152,7 +154,8 @@ func (m Spec) writeTo(dir string) error {
 }
 
 func (k *specWriter) all() error {
-	second, late := 0, results.NewHistogram()
+	second := 0
+	late := results.NewHistogram()
 	for _, p := range k.Phases {
 		k.sums = map[string]*hdrhistogram.Histogram{}
 		ph := results.Phase{Name: p.Name, Warmup: p.warmup, StartMillis: int64(second) * 1000}
@@ -166,7 +169,9 @@ func (k *specWriter) all() error {
 			if err != nil {
 				return err
 			}
-			planned, count, second = planned+int64(rate), count+n, second+1
+			planned = planned + int64(rate)
+			count = count + n
+			second = second + 1
 		}
 		ph.EndMillis = int64(second) * 1000
 		ph.Operations = k.operations(planned, count, float64(p.Seconds))
@@ -198,7 +203,8 @@ func (k *specWriter) operations(planned, count int64, seconds float64) []results
 // second writes one second of the run and returns how many sends it acknowledged.
 func (k *specWriter) second(at int, phase string, rate float64, late *hdrhistogram.Histogram) (int64, error) {
 	n := int64(rate)
-	stall, after := k.stallAt > 0 && at == k.stallAt, k.stallAt > 0 && at == k.stallAt+1
+	stall := k.stallAt > 0 && at == k.stallAt
+	after := k.stallAt > 0 && at == k.stallAt+1
 	count := n
 	switch {
 	case stall:
@@ -322,13 +328,17 @@ func Hostile() Spec {
 	const name = `<b>&"'x</b><script>alert(1)</script>`
 	m := Spec{Workload: "flash", Profile: "p", seed: 1, Phases: []Phase{{name, 3, 120, 120, false}}, Groups: []string{name}}
 	m.Edit = func(r *results.Run) {
-		r.Workload.Name, r.Workload.Text, r.Profile.Name, r.Driver = name, name, name, name
+		r.Workload.Name = name
+		r.Workload.Text = name
+		r.Profile.Name = name
+		r.Driver = name
 		r.Profile.Settings = map[string]string{name: name}
 		r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{name}}
 		r.Thresholds = []results.Threshold{{Expression: name, Actual: name}}
 		r.Ledger.Violations = []results.Violation{{Kind: name, Group: name, Broker: name}}
 		r.Faults = []results.Fault{{Action: name, Target: name, AtMillis: 1000, Gap: map[string]int64{name: 1}}}
-		r.Nodes[0].Name, r.Nodes[0].Command = name, name
+		r.Nodes[0].Name = name
+		r.Nodes[0].Command = name
 		r.Environment.CPU = name
 		r.Workload.Set = []string{name}
 		r.Phases[0].Operations[0].Errors = map[string]int64{name: 1}
@@ -341,7 +351,8 @@ func Hostile() Spec {
 func Short(t *testing.T, profile string, slower float64, minute int) *results.Record {
 	t.Helper()
 	m := Healthy()
-	m.Profile, m.Slower = profile, slower
+	m.Profile = profile
+	m.Slower = slower
 	m.Phases = []Phase{{"warm-up", 1, 100, 100, true}, {"calm", 2, 200, 200, false}, {"rush", 3, 1000, 1000, false}}
 	rec := m.Open(t, fmt.Sprintf("short %s %v", profile, slower))
 	r := &rec.Run
@@ -354,7 +365,12 @@ func Short(t *testing.T, profile string, slower float64, minute int) *results.Re
 // FailHalfOfRush edits a Short run so that half of the sends of its last phase failed.
 func FailHalfOfRush(r *results.Run) {
 	l := &r.Phases[2].Operations[0].Latency
-	l.Failed, l.P90, l.P95, l.P99, l.P999, l.P9999 = l.Count, nil, nil, nil, nil, nil
+	l.Failed = l.Count
+	l.P90 = nil
+	l.P95 = nil
+	l.P99 = nil
+	l.P999 = nil
+	l.P9999 = nil
 }
 
 // Failover returns a run whose master was killed. The cluster recovers in 0.4 s, and clients that refresh their
@@ -400,7 +416,8 @@ func RunsWithP99(profile string, day int, p99s ...float64) (recs []*results.Reco
 		p50, p99 := int64(500), int64(ms*1000)
 		latency := results.Latency{Count: 200, P50: &p50, P99: &p99, Max: p99}
 		if ms < 0 {
-			latency.P99, latency.Failed = nil, 10
+			latency.P99 = nil
+			latency.Failed = 10
 		}
 		recs = append(recs, &results.Record{Run: results.Run{
 			ID: fmt.Sprint(profile, day, "-", i), Started: time.Date(2025, 1, day, 0, i, 0, 0, time.UTC),

@@ -68,7 +68,8 @@ func (r *logReader) read(g *Timeline, name string, edges []float64) {
 			return nil
 		}
 		for len(r.closed)+2 < len(edges) && middle > edges[len(r.closed)+1] {
-			r.closed, r.last = append(r.closed, NewLatencyColumn(r.last)), r.last[:0]
+			r.closed = append(r.closed, NewLatencyColumn(r.last))
+			r.last = r.last[:0]
 		}
 		if !g.isMeasured(g.PhaseOf(i)) {
 			return r.decoder.Add(encoded, &r.last)
@@ -87,7 +88,8 @@ func (r *logReader) columns(edges []float64) []LatencyColumn {
 		all = append(all, LatencyColumn{Mean: chart.Gap})
 	}
 	for n := range all {
-		all[n].Time, all[n].Span = (edges[n]+edges[n+1])/2, edges[n+1]-edges[n]
+		all[n].Time = (edges[n] + edges[n+1]) / 2
+		all[n].Span = edges[n+1] - edges[n]
 	}
 	return all
 }

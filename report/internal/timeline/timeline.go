@@ -50,7 +50,8 @@ type Column struct {
 
 func newColumn(part []results.Point) Column {
 	p := results.JoinPoints(part)
-	from, to := float64(p.EndMillis-p.SpanMillis)/1000, float64(p.EndMillis)/1000
+	from := float64(p.EndMillis-p.SpanMillis) / 1000
+	to := float64(p.EndMillis) / 1000
 	c := Column{Point: p, Time: (from + to) / 2, Span: to - from, BrokerP99: map[string]int64{}, failed: map[string]int64{}}
 	for i := range part {
 		c.failed[part[i].Phase] += part[i].Ops[results.OpSend].Errors - part[i].Ops[results.OpReply].Errors // a request counts under its reply
@@ -88,7 +89,8 @@ func (r *Reader) Read(l locale.Language, rec *results.Record, from, to float64) 
 	}
 	r.joinColumns(g, points)
 	edges := g.edges()
-	g.From, g.End = edges[0], edges[len(edges)-1]
+	g.From = edges[0]
+	g.End = edges[len(edges)-1]
 
 	// The log of whole phases has the totals that the summary was made from, and saves reading the service times.
 	summed := !g.Zoomed && slices.Contains(rec.Logs(), results.LogPhases)

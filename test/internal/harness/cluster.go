@@ -48,7 +48,9 @@ func awaitRegistration(t testing.TB, nameServer string) {
 // StartProfile starts the nodes of a profile as processes, and waits until a broker is registered. It sets the directories and the command of the options.
 func StartProfile(t testing.TB, p *profiles.Profile, o profiles.Options) profiles.Cluster {
 	t.Helper()
-	o.Dir, o.Data, o.Command = t.TempDir(), t.TempDir(), []string{Program(t, "rmqbench"), "node"}
+	o.Dir = t.TempDir()
+	o.Data = t.TempDir()
+	o.Command = []string{Program(t, "rmqbench"), "node"}
 	stopContext := context.Background()
 	if p.Kind != profiles.Go {
 		defer AcquireJVMSlot()()

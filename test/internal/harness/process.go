@@ -45,7 +45,9 @@ type Process struct {
 func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
 	p := &Process{Cmd: cmd, Output: new(Output), t: t, exited: make(chan struct{})}
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = cmp.Or[io.Writer](cmd.Stdout, p.Output), p.Output, 5*time.Second
+	cmd.Stdout = cmp.Or[io.Writer](cmd.Stdout, p.Output)
+	cmd.Stderr = p.Output
+	cmd.WaitDelay = 5 * time.Second
 	cmd.SysProcAttr = childAttributes()
 	started := make(chan error)
 	go func() {

@@ -230,7 +230,8 @@ func (c *cell) acknowledged() {
 // consume starts a consumer, and records its deliveries. handle may be nil: all succeed.
 func (c *cell) consume(o consumerOptions, handle func(delivery) bool) {
 	c.t.Helper()
-	o.Topic, o.Group = topic, consumerGroup
+	o.Topic = topic
+	o.Group = consumerGroup
 	stop, err := c.client.newConsumer(c.ctx, c.endpoint(subscriber), o, func(d delivery) bool {
 		c.mu.Lock()
 		d.at = time.Now()

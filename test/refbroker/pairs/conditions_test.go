@@ -47,16 +47,19 @@ func password(user string) string { return user + "-secret" }
 
 func (cond condition) configure(cfg *refbroker.Config) {
 	if cond.acl {
-		cfg.Broker["authenticationEnabled"], cfg.Broker["authorizationEnabled"] = "true", "true"
+		cfg.Broker["authenticationEnabled"] = "true"
+		cfg.Broker["authorizationEnabled"] = "true"
 		cfg.Broker["initAuthenticationUser"] = fmt.Sprintf(`{"username":%q,"password":%q}`, operator, password(operator))
 		cfg.Broker["innerClientAuthenticationCredentials"] = `{"accessKey":"node","secretKey":"node-secret"}`
 	}
 	if cond.tls {
-		cfg.Broker["tls.server.mode"], cfg.NameServer["tls.server.mode"] = "enforcing", "enforcing"
+		cfg.Broker["tls.server.mode"] = "enforcing"
+		cfg.NameServer["tls.server.mode"] = "enforcing"
 	}
 	cfg.Proxy = cond.proxy
 	if cond.failover {
-		cfg.Slaves, cfg.Controllers = 1, 1
+		cfg.Slaves = 1
+		cfg.Controllers = 1
 		cfg.Broker["slaveSyncInterval"] = "100"
 		for _, key := range []string{"controllerHeartBeatTimeoutMills", "haHousekeepingInterval", "haMaxTimeSlaveNotCatchup"} {
 			cfg.Broker[key] = millis(timeout) // a slow machine neither causes an election nor disqualifies the slave
@@ -84,7 +87,8 @@ func (c *cell) endpoint(user string) endpoint {
 		e.NameServer = c.cluster.RemotingProxy()
 	}
 	if c.acl {
-		e.User, e.Password = user, password(user)
+		e.User = user
+		e.Password = password(user)
 	}
 	return e
 }
@@ -118,7 +122,8 @@ func (c *cell) failOver() {
 		return
 	}
 	c.must(c.cluster.Kill(c.master))
-	c.oldMaster, c.killedAt = c.master, time.Now()
+	c.oldMaster = c.master
+	c.killedAt = time.Now()
 	c.reservePort(c.oldMaster)
 	master, err := c.cluster.Master(c.ctx, brokerName)
 	c.must(err)
@@ -189,7 +194,8 @@ func (c *cell) checkACL() {
 	_, err := c.newProducer(subscriber).send(c.ctx, c.probe())
 	c.wantRefusal("a send without the right Pub", err, protocol.RespNoPermission, "has no permission to access Topic:"+topic)
 
-	from, addr := c.endpoint(publisher).dial(), c.master
+	from := c.endpoint(publisher).dial()
+	addr := c.master
 	defer from.Close()
 	if c.proxy {
 		addr = c.cluster.RemotingProxy()

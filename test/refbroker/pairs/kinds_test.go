@@ -92,7 +92,8 @@ func testOrdered(c *cell) error {
 	}
 	for queue := range int32(queues) {
 		elsewhere := func(d delivery) bool { return d.Queue != queue }
-		got, sent := labels(slices.DeleteFunc(c.delivered(), elsewhere)), labels(slices.DeleteFunc(slices.Clone(want), elsewhere))
+		got := labels(slices.DeleteFunc(c.delivered(), elsewhere))
+		sent := labels(slices.DeleteFunc(slices.Clone(want), elsewhere))
 		if !slices.Equal(got, sent) {
 			c.t.Errorf("queue %d was delivered as %v, want %v", queue, got, sent)
 		}
@@ -162,7 +163,8 @@ func testRetry(c *cell) error {
 	}
 	c.send(one(after))
 	c.awaitDelivery(after, 0)
-	second, third := c.awaitDelivery(before, 1), c.awaitDelivery(before, 2)
+	second := c.awaitDelivery(before, 1)
+	third := c.awaitDelivery(before, 2)
 	if err := c.checkDelivered(2, before, before+"#1", before+"#2", after); err != nil {
 		return inconclusive(err)
 	}

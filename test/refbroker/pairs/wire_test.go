@@ -72,9 +72,11 @@ func (p *wireProducer) send(ctx context.Context, m message) (sendResult, error) 
 	}
 	switch m.Check {
 	case commit:
-		out.Transaction, out.Check = driver.TxUnknown, driver.TxCommit
+		out.Transaction = driver.TxUnknown
+		out.Check = driver.TxCommit
 	case rollback:
-		out.Transaction, out.Check = driver.TxUnknown, driver.TxRollback
+		out.Transaction = driver.TxUnknown
+		out.Check = driver.TxRollback
 	}
 	p.producer.Send(out)
 	select {
@@ -112,7 +114,8 @@ func (w *wireClient) newConsumer(ctx context.Context, e endpoint, o consumerOpti
 	case o.Orderly:
 		cfg.Mode = driver.Orderly
 	case o.InvisibleMs > 0:
-		cfg.Mode, cfg.Invisible = driver.Pop, time.Duration(o.InvisibleMs)*time.Millisecond
+		cfg.Mode = driver.Pop
+		cfg.Invisible = time.Duration(o.InvisibleMs) * time.Millisecond
 	case o.Reply:
 		cfg.Reply = func(r *driver.Received) []byte { return append([]byte(replyPrefix), r.Body...) }
 	}

@@ -132,7 +132,8 @@ func testFactor(b broker) {
 	// skips a queue while a background thread commits its offset (PopBufferMergeService.commitOffset has the lock).
 	// The limit is so far from both that chance does not cross it.
 	wantSorted := func(group, topic string, want bool) {
-		popped, rises := b.pop(group, topic, n, 1), 0
+		popped := b.pop(group, topic, n, 1)
+		rises := 0
 		for i := 1; i < n; i++ {
 			if popped[i].QueueID > popped[i-1].QueueID {
 				rises++
@@ -169,7 +170,8 @@ func testRetries(b broker) {
 
 // testDriver sends a backlog to a topic, and receives it by priority.
 func testDriver(b broker, d driver.Driver, topic string) {
-	t, results := b.t, make(chan driver.Result, 1)
+	t := b.t
+	results := make(chan driver.Result, 1)
 	if proxy, ok := d.(driver.Preflight); ok {
 		priority := []driver.MessageType{driver.TypePriority}
 		harness.Eventually(t, func() error { return proxy.CheckSend(t.Context(), "", topic, priority) })

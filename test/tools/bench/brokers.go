@@ -197,7 +197,9 @@ func (s *series) add(round int, r *results.Record, columns []column, expected []
 		return
 	}
 	s.addMeasurement(run.Started, run.Environment)
-	s.Version, s.Driver, s.Durability = run.Nodes[len(run.Nodes)-1].Version, run.Driver, run.Profile.Durability.SettingsText()
+	s.Version = run.Nodes[len(run.Nodes)-1].Version
+	s.Driver = run.Driver
+	s.Durability = run.Profile.Durability.SettingsText()
 	for _, m := range r.Metrics() {
 		if slices.ContainsFunc(columns, func(c column) bool { return c.metric == m.Name }) {
 			s.Samples[m.Name] = append(s.Samples[m.Name], min(m.Value, unbounded))
@@ -289,14 +291,17 @@ func (j *comparisonJob) runRound(ctx context.Context, e experiment, entrants []e
 	seriesOf := map[*runner.Job]*series{}
 	for _, en := range entrants {
 		o := j.options
-		o.Workload, o.Profile, o.Driver = filepath.Join(workloadDir, e.name+".yaml"), en.profile, en.driver
+		o.Workload = filepath.Join(workloadDir, e.name+".yaml")
+		o.Profile = en.profile
+		o.Driver = en.driver
 		o.Set = slices.Concat(e.set, []string{"length=" + j.length.String(), "seed=" + strconv.Itoa(round)}, en.set)
 		o.Out = filepath.Join(j.dir, e.name, en.dirName(), strconv.Itoa(round))
 		job, err := runner.Prepare(o)
 		if err != nil {
 			return fmt.Errorf("%s: %w", en.name, err)
 		}
-		jobs, seriesOf[job] = append(jobs, job), c.ensureSeries(e.name, en.name)
+		jobs = append(jobs, job)
+		seriesOf[job] = c.ensureSeries(e.name, en.name)
 		seriesOf[job].Length = j.length
 	}
 	for done, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: 1, Resume: true, CoolDown: coolDown, Observer: progress{}}) {

@@ -55,7 +55,8 @@ func (r *receipts) add(body []byte) {
 	case r.seen[number]:
 		r.endLocked(fmt.Errorf("message %d was delivered twice", number))
 	default:
-		r.seen[number], r.arrived = true, append(r.arrived, time.Now())
+		r.seen[number] = true
+		r.arrived = append(r.arrived, time.Now())
 		if len(r.arrived) == len(r.seen) {
 			r.endLocked(nil)
 		}
@@ -239,7 +240,9 @@ func checkSuccess(resp *protocol.Command) error {
 // measureFilter pulls the orders over and over with the filter of cfg, and counts the messages that the broker scans.
 // Java's enableCalcFilterBitMap stays off: it moves the evaluation to the send path, where this row would not see it.
 func measureFilter(cfg driver.ConsumerConfig) measureFunc {
-	cfg.Topic, cfg.Instance, cfg.FromLast = ordersTopic, cfg.Group, true
+	cfg.Topic = ordersTopic
+	cfg.Instance = cfg.Group
+	cfg.FromLast = true
 	cfg.Handle = func(*driver.Received) error { return nil }
 	return func(ctx context.Context, t *target, _ int) (sample, error) {
 		// An idle member registers the filter. If each pull brought it along, Java's broker would compile it each time.
@@ -285,7 +288,8 @@ func filterLoop(cfg *driver.ConsumerConfig, queue int32) requestLoop {
 			if len(matched) != length/100 {
 				return 0, fmt.Errorf("the filter matched %d messages of queue %d, not %d", len(matched), queue, length/100)
 			}
-			header.QueueOffset, matched = 0, matched[:0]
+			header.QueueOffset = 0
+			matched = matched[:0]
 		}
 		return scanned, nil
 	}

@@ -23,7 +23,8 @@ type forwarder struct {
 // serveForwarder starts a forwarder, and returns its address.
 func serveForwarder() (string, error) {
 	remoting.AddPollerProcs()
-	f, s := new(forwarder), remoting.NewServer(remoting.ServerOptions{})
+	f := new(forwarder)
+	s := remoting.NewServer(remoting.ServerOptions{})
 	flush := f.flush
 	s.Handle(protocol.CodeSendMessageV2, func(r *remoting.Request) {
 		r.Conn.AfterBatch(noWork{}) // moves the connection to a poller, as in the broker
@@ -87,9 +88,11 @@ func (f *forwarder) pull(r *remoting.Request) {
 func (f *forwarder) deliver(queue int32) {
 	q := &f.queues[queue]
 	resp := q.held.Response()
-	resp.Header, resp.Body = forwarderFound, q.records
+	resp.Header = forwarderFound
+	resp.Body = q.records
 	q.held.Reply(resp)
-	q.held, q.records = nil, q.records[:0]
+	q.held = nil
+	q.records = q.records[:0]
 }
 
 func (f *forwarder) flush() {

@@ -35,8 +35,11 @@ var (
 func curveRows(c *curve, point func(x int) row, xs ...int) (rows []row) {
 	for i, x := range xs {
 		r := point(x)
-		r.name, r.curve, r.x = fmt.Sprint(c.name, "-", x), c, float64(x)
-		r.limited, r.warm = false, i == 0 || i == len(xs)-1
+		r.name = fmt.Sprint(c.name, "-", x)
+		r.curve = c
+		r.x = float64(x)
+		r.limited = false
+		r.warm = i == 0 || i == len(xs)-1
 		rows = append(rows, r)
 	}
 	return rows

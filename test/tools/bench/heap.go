@@ -49,7 +49,9 @@ func measureSmallestHeap(ctx context.Context, t *target) (sample, error) {
 	}
 	withHeap := func(heap string) *target {
 		jvm := *t
-		jvm.heap, jvm.name, jvm.dir = heap, javaPrefix+heap, t.dir+"-"+heap
+		jvm.heap = heap
+		jvm.name = javaPrefix + heap
+		jvm.dir = t.dir + "-" + heap
 		return &jvm
 	}
 	reference := withHeap(full)

@@ -78,7 +78,8 @@ func planBacklog(messages, memory int64) hugeBacklog {
 // setting raises that. Like them, it leaves out the blocks that are reserved for the super user.
 func (h hugeBacklog) checkSpace(used, available int64) error {
 	const probeBytes = 1 << 30 // for the sends besides the backlog
-	needed, room := h.messages*int64(h.size+recordOverhead+indexOverhead)+probeBytes, (used+available)*9/10-used
+	needed := h.messages*int64(h.size+recordOverhead+indexOverhead) + probeBytes
+	room := (used+available)*9/10 - used
 	if needed <= room {
 		return nil
 	}
@@ -121,13 +122,15 @@ func measureHugeBacklog(ctx context.Context, t *target, _ int) (sample, error) {
 		}
 		result := sample{Value: float64(took.Microseconds()) / 1000}
 		if restart.row == "huge-restart" && !errors.Is(abortErr, fs.ErrNotExist) {
-			result.Invalid, result.Note = true, "it did not stop cleanly in time"
+			result.Invalid = true
+			result.Note = "it did not stop cleanly in time"
 		}
 		recovered, _, err := t.memory()
 		if err != nil {
 			return sample{}, err
 		}
-		s.derived[restart.row], anon = result, max(anon, recovered)
+		s.derived[restart.row] = result
+		anon = max(anon, recovered)
 	}
 	memory := sample{Value: anon}
 	if t.isJava() {

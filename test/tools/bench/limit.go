@@ -64,6 +64,7 @@ func (t *target) measureDisk(ctx context.Context, l load) (sample, error) {
 	inFlight := l.conns * l.window * max(1, l.batch)
 	var c results.Calibration
 	err := calibrate.MeasureSyncs(ctx, t.disk, int64(inFlight*record.Size()), t.bench.duration, &c)
-	p50, p99 := time.Duration(c.SyncP50)*time.Microsecond, time.Duration(c.SyncP99)*time.Microsecond
+	p50 := time.Duration(c.SyncP50) * time.Microsecond
+	p99 := time.Duration(c.SyncP99) * time.Microsecond
 	return sample{Value: c.SyncsPerSec * float64(inFlight), P50: p50, P99: p99}, err
 }

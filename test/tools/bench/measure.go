@@ -84,7 +84,8 @@ func (t *target) measureLoad(ctx context.Context, l closedloop.Load, length time
 func loadSample(r closedloop.Result, cpu time.Duration) sample {
 	s := sample{Value: r.Rate, CPU: cpu, P50: r.P50, P99: r.P99, Rejected: r.Rejected, acked: r.Messages}
 	if r.Rate == 0 {
-		s.Invalid, s.Note = true, "no request succeeded during the measurement"
+		s.Invalid = true
+		s.Note = "no request succeeded during the measurement"
 	}
 	return s
 }

@@ -47,9 +47,11 @@ func pacedRows(rate int) []row {
 // each queue. It returns the CPU time per message, and the sorted times from each send to its delivery.
 func (t *target) measurePaced(ctx context.Context, rate, round int) (time.Duration, []time.Duration, error) {
 	messages := int(float64(rate) * t.bench.duration.Seconds())
-	r, start := newReceipts(messages), time.Now()
+	r := newReceipts(messages)
+	start := time.Now()
 	latencies := make([]time.Duration, 0, messages)
-	consumer, producer := t.newClient(), t.newClient()
+	consumer := t.newClient()
+	producer := t.newClient()
 	defer consumer.Close()
 	defer producer.Close()
 	for queue := range int32(benchQueues) {

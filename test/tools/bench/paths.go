@@ -47,7 +47,8 @@ func grpcStage(profile, prefix, through string) stage {
 		pathRow(prefix+"receive", "gRPC receive with acknowledgement through "+through+", 8 consumers", perSecond, measureReceive),
 	}
 	for i := range rows {
-		rows[i].limited, rows[i].goal = true, goal{value: 2.5}
+		rows[i].limited = true
+		rows[i].goal = goal{value: 2.5}
 	}
 	return stage{name: profile, profile: profile, limit: startGRPCLimit, prepare: prepareProxy, rows: rows}
 }

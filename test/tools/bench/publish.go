@@ -111,7 +111,10 @@ func (b *bench) recordStage(ctx context.Context, s *stage) (r stageRecord, err e
 	r.addMeasurement(time.Now().UTC().Truncate(time.Second), b.machine)
 	lines, err := b.runStage(ctx, s)
 	r.addMeasurement(time.Now().UTC().Truncate(time.Second), b.machine)
-	r.JVM, r.Heap, r.Duration, r.Samples = b.jvm, java.Java.Heap, b.duration, map[string]map[string][]sample{}
+	r.JVM = b.jvm
+	r.Heap = java.Java.Heap
+	r.Duration = b.duration
+	r.Samples = map[string]map[string][]sample{}
 	for _, l := range lines {
 		r.Samples[l.row.name] = l.samples
 	}

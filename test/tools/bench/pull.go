@@ -59,14 +59,16 @@ func prepareBacklog(ctx context.Context, t *target) error {
 // for each pull.
 func pullCold(ctx context.Context, t *target, round int) (sample, error) {
 	const perQueue = coldMessages / benchQueues
-	from, to := int64(perQueue*round/t.bench.rounds), int64(perQueue*(round+1)/t.bench.rounds)
+	from := int64(perQueue * round / t.bench.rounds)
+	to := int64(perQueue * (round + 1) / t.bench.rounds)
 	if err := dropCache(t.dir); err != nil { // drops what earlier rounds have read ahead
 		return sample{}, err
 	}
 	usage := sysmon.New(t.servers)
 	s, err := t.measureLoops(ctx, benchQueues, pulls{topic: coldTopic, size: backlogSize, from: from, to: to}.loop, 0)
 	if share := float64(t.diskReads(usage)) / float64((to-from)*benchQueues*backlogSize); share < 0.9 {
-		s.Invalid, s.Note = true, fmt.Sprintf("not cold: only %.0f%% was read from a disk", 100*share)
+		s.Invalid = true
+		s.Note = fmt.Sprintf("not cold: only %.0f%% was read from a disk", 100*share)
 	}
 	return s, err
 }
@@ -94,7 +96,8 @@ func (p pulls) loop(queue int32) requestLoop {
 		SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
 	}
 	if p.groups != nil {
-		header.MaxMsgNums, header.SysFlag = 1, header.SysFlag|protocol.PullCommitOffset
+		header.MaxMsgNums = 1
+		header.SysFlag = header.SysFlag | protocol.PullCommitOffset
 	}
 	cmd := protocol.Command{Code: protocol.CodePullMessage, Header: &header}
 	var response protocol.PullMessageResponseHeader

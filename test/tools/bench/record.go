@@ -59,7 +59,8 @@ func appendUnique(all []string, one string) []string {
 
 // formatDays formats the first and last day of the measurements.
 func formatDays(from, to time.Time) string {
-	a, b := from.UTC().Format(time.DateOnly), to.UTC().Format(time.DateOnly)
+	a := from.UTC().Format(time.DateOnly)
+	b := to.UTC().Format(time.DateOnly)
 	if a == b {
 		return a
 	}

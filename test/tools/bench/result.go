@@ -103,7 +103,8 @@ type lead struct {
 }
 
 func (r result) leadOver(target string) lead {
-	base, other := r.values(target), r.values(goName)
+	base := r.values(target)
+	other := r.values(goName)
 	if len(base) == 0 || len(other) == 0 || r.row.ownHeap && strings.HasPrefix(target, javaPrefix) {
 		return lead{}
 	}
@@ -125,7 +126,8 @@ func (l lead) String() string {
 
 // verdict says whether the median meets the row's goal for this metric. It is "" if there is no goal.
 func (r result) verdict() string {
-	g, java := r.row.goal, r.leadOver(r.bestJava())
+	g := r.row.goal
+	java := r.leadOver(r.bestJava())
 	switch factor := [...]float64{g.value, g.cpu, 0}[r.metric]; {
 	case factor > 0 && java.rounds >= minSamples:
 		return fmt.Sprintf("%g×: %s", factor, metOrMissed(java.Ratio >= factor))
@@ -146,7 +148,9 @@ func metOrMissed(met bool) string {
 func (l line) notes() (all []string) {
 	for _, name := range targetNames([]line{l}) {
 		var rejected int64
-		median, note, distance := result{l, valueMetric}.median(name), "", math.Inf(1)
+		median := result{l, valueMetric}.median(name)
+		note := ""
+		distance := math.Inf(1)
 		for _, s := range l.samples[name] {
 			rejected += s.Rejected
 			if d := math.Abs(s.Value - median); s.Invalid {
@@ -180,7 +184,8 @@ func growths(lines []line) (all []growth) {
 		}
 		i := slices.IndexFunc(all, func(g growth) bool { return g.name == l.row.curve.name })
 		if i < 0 {
-			i, all = len(all), append(all, growth{curve: l.row.curve})
+			i = len(all)
+			all = append(all, growth{curve: l.row.curve})
 		}
 		all[i].points = append(all[i].points, point)
 		slices.SortFunc(all[i].points, func(a, b result) int { return cmp.Compare(a.row.x, b.row.x) })

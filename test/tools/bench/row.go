@@ -146,7 +146,8 @@ func choose(all []stage, patterns string) ([]stage, error) {
 				return ok
 			}
 			if slices.ContainsFunc(strings.Split(patterns, ","), matches) {
-				wanted[r.name], wanted[r.from] = true, true
+				wanted[r.name] = true
+				wanted[r.from] = true
 			}
 			unmatched = slices.DeleteFunc(unmatched, matches)
 		}

@@ -99,11 +99,14 @@ func (l load) messages() closedloop.NextMessage {
 	body := make([]byte, l.size)
 	batch := slices.Repeat([]driver.Item{{Body: body}}, l.batch)
 	return func(m *driver.Message, _ int) bool {
-		m.Body, m.Batch, m.Transaction = body, batch, l.transaction
+		m.Body = body
+		m.Batch = batch
+		m.Transaction = l.transaction
 		// Real clients give each message a unique key, which brokers index. The wire driver does that only in transactions.
 		if l.transaction == driver.TxNone && !l.grpc && l.batch == 0 {
 			if m.Token == nil {
-				m.Properties, m.Token = []driver.Property{{Name: protocol.PropUniqKey}}, new([protocol.UniqKeyLen]byte)
+				m.Properties = []driver.Property{{Name: protocol.PropUniqKey}}
+				m.Token = new([protocol.UniqKeyLen]byte)
 			}
 			key := m.Token.(*[protocol.UniqKeyLen]byte) // the driver has copied the previous one
 			m.Properties[0].Value = protocol.UnsafeString(protocol.AppendUniqKey(key[:0]))
@@ -133,7 +136,8 @@ func (t *target) fill(ctx context.Context, topic string, messages int64, size in
 	}
 	body := make([]byte, size)
 	err = t.sendAll(ctx, topic, 16, func(m *driver.Message, number int) bool {
-		m.Batch, m.Queue = m.Batch[:0], int32(number%benchQueues)
+		m.Batch = m.Batch[:0]
+		m.Queue = int32(number % benchQueues)
 		for i := int64(number) * fillBatch; i < messages && len(m.Batch) < fillBatch; i++ {
 			item := driver.Item{Body: body}
 			if keys {

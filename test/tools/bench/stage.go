@@ -94,7 +94,8 @@ func (b *bench) program(target string) string { return filepath.Join(b.dir, "ref
 func output(ctx context.Context, dir string, argv ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Dir, cmd.Stderr = dir, &stderr
+	cmd.Dir = dir
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("%s: %w\n%s", strings.Join(argv, " "), err, &stderr)
@@ -162,7 +163,10 @@ func (b *bench) brokers(s *stage) []*target {
 		all = append(all, &target{name: javaPrefix + version, kind: profiles.Java, version: version})
 	}
 	for _, t := range all {
-		t.bench, t.stage, t.dir, t.peers = b, s, filepath.Join(b.dir, s.name+"-"+t.name), len(versions)
+		t.bench = b
+		t.stage = s
+		t.dir = filepath.Join(b.dir, s.name+"-"+t.name)
+		t.peers = len(versions)
 		t.settings = s.settings
 		if s.serial {
 			t.peers = 1
@@ -228,7 +232,8 @@ func (b *bench) warmUp(ctx context.Context, r *row, t *target) error {
 	defer func() { t.warming = false }()
 	warming, cancel := context.WithTimeout(ctx, b.warm)
 	defer cancel()
-	began, isWarm := time.Now(), make(chan bool, 1)
+	began := time.Now()
+	isWarm := make(chan bool, 1)
 	if cluster := t.cluster; t.isJava() {
 		go func() { isWarm <- runner.AwaitWarm(warming, cluster) }()
 	}

@@ -27,7 +27,8 @@ func resultsTable(lines []line, further ...metric) compare.Table {
 			if m != valueMetric && len(r.values(goName)) == 0 {
 				continue
 			}
-			title, share := [...]string{l.row.title, "… CPU per message", "… p99"}[m], ""
+			title := [...]string{l.row.title, "… CPU per message", "… p99"}[m]
+			share := ""
 			if limit := r.leadOver(limitName); m == valueMetric && limit.rounds >= minSamples {
 				share = fmt.Sprintf("%.2f", limit.Ratio)
 			}

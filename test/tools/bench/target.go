@@ -166,7 +166,8 @@ func (t *target) stopWithin(timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	err := t.cluster.Stop(ctx)
-	t.cluster, t.freeze = nil, nil
+	t.cluster = nil
+	t.freeze = nil
 	return err
 }
 

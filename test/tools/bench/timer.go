@@ -52,7 +52,8 @@ func (t *target) measureTimersOnce(ctx context.Context) (s sample, _ error) {
 		}
 		t.timerScheduling = time.Since(began)
 		if time.Until(due) < timerMargin {
-			s.Invalid, s.Note = true, "the timers were not scheduled before they were due"
+			s.Invalid = true
+			s.Note = "the timers were not scheduled before they were due"
 		}
 		return t.consume(ctx, driver.ConsumerConfig{Group: group, Topic: timerTopic, Threads: consumers}, 1, r)
 	})

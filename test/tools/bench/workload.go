@@ -47,7 +47,8 @@ func workloadStage(workload string, wanted ...workloadResult) stage {
 	for _, w := range wanted {
 		s.rows = append(s.rows, row{name: w.row, title: "`" + s.name + "`: " + w.title, unit: w.unit, from: wanted[0].row})
 	}
-	s.rows[0].from, s.rows[0].warm = "", true
+	s.rows[0].from = ""
+	s.rows[0].warm = true
 	s.rows[0].measure = func(ctx context.Context, t *target, _ int) (sample, error) {
 		record, err := t.runWorkload(ctx, workload)
 		if err != nil {

@@ -60,7 +60,10 @@ func capture(ctx context.Context, logFile, out string) error {
 		{encoding: "ROCKETMQ", settings: "enabledAppendPropCRC=true\nforceRegister=false\nuseServerSideResetOffset=false\n"},
 	}
 	for _, s := range sessions {
-		s.dist, s.work, s.log, s.rec = dist, filepath.Join(work, s.encoding), log, rec
+		s.dist = dist
+		s.work = filepath.Join(work, s.encoding)
+		s.log = log
+		s.rec = rec
 		if err := s.run(ctx); err != nil {
 			return fmt.Errorf("session with %s headers: %w", s.encoding, err)
 		}

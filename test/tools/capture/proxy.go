@@ -197,7 +197,8 @@ func (c *conversation) record(frame []byte, direction int) {
 	c.mu.Lock()
 	switch {
 	case cmd.IsResponse():
-		g.Kind, g.Request = "response", c.pending[1-direction][cmd.Opaque]
+		g.Kind = "response"
+		g.Request = c.pending[1-direction][cmd.Opaque]
 	case cmd.IsOneway():
 		g.Kind = "oneway"
 	default:

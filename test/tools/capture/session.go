@@ -117,7 +117,8 @@ func (s *session) startNode(ctx context.Context, name, conf string) error {
 	}
 	cmd := s.java(ctx, filepath.Dir(file), nil, javadist.MainClass(name), "-c", file)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.WaitDelay, cmd.Stderr = 20*time.Second, s.log
+	cmd.WaitDelay = 20 * time.Second
+	cmd.Stderr = s.log
 	output, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -156,7 +157,8 @@ func (s *session) runDriver(ctx context.Context, mode string, options ...string)
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	cmd := s.java(ctx, filepath.Dir(source), options, source, mode, s.namesrv, s.broker)
-	cmd.Stdout, cmd.Stderr = s.log, s.log
+	cmd.Stdout = s.log
+	cmd.Stderr = s.log
 	return cmd.Run()
 }
 

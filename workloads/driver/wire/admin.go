@@ -248,7 +248,8 @@ func groupConfig(g *driver.GroupConfig) protocol.SubscriptionGroupConfig {
 	if g.RetryMax > 0 {
 		c.RetryMaxTimes = int32(min(g.RetryMax, math.MaxInt32))
 	}
-	c.ConsumeBroadcastEnable, c.ConsumeMessageOrderly = g.Broadcast, g.Orderly
+	c.ConsumeBroadcastEnable = g.Broadcast
+	c.ConsumeMessageOrderly = g.Orderly
 	return c
 }
 
@@ -306,7 +307,8 @@ func (a *Admin) Clocks(ctx context.Context) ([]driver.Clock, error) {
 		return nil, i18n.Errorf("clocks of the cluster: %w", err)
 	}
 	names := slices.Sorted(maps.Keys(masters))
-	all, errs := make([]driver.Clock, len(names)), make([]error, len(names))
+	all := make([]driver.Clock, len(names))
+	errs := make([]error, len(names))
 	var requested sync.WaitGroup
 	for i, name := range names {
 		requested.Go(func() { all[i], errs[i] = a.clock(ctx, masters[name]) })

@@ -290,7 +290,8 @@ func (a *Admin) Stored(ctx context.Context, topic string, q driver.Queue, offset
 	}
 	err = protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 		if m.QueueOffset == offset {
-			at, found = time.UnixMilli(m.StoreTimestamp), true
+			at = time.UnixMilli(m.StoreTimestamp)
+			found = true
 		}
 		return nil
 	})

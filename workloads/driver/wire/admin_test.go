@@ -66,7 +66,8 @@ func TestMessagesAwaitsTheDispatch(t *testing.T) {
 				switch r.Code {
 				case protocol.CodeGetBrokerRuntimeInfo:
 					if polls.Add(1) == 3 {
-						c.behind, c.slaveAck = 0, 100
+						c.behind = 0
+						c.slaveAck = 100
 					}
 					table := map[string]string{"commitLogMaxOffset": "100", "dispatchBehindBytes": fmt.Sprint(c.behind)}
 					r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.KVTable{Table: table})})
@@ -276,7 +277,8 @@ func TestAdmin(t *testing.T) {
 
 func TestDeletionWaitsOnceForAFrozenMaster(t *testing.T) {
 	t.Parallel()
-	healthy, frozen := newFakeCluster(t), newFakeCluster(t)
+	healthy := newFakeCluster(t)
+	frozen := newFakeCluster(t)
 	frozen.override(func(*remoting.Request) bool { return true })
 	ctx, giveUp := context.WithCancel(t.Context())
 	defer giveUp()
@@ -298,7 +300,8 @@ func TestDeletionWaitsOnceForAFrozenMaster(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = a.Close() })
 	began := time.Now()
-	first, second := a.DeleteTopic(ctx, "orders"), a.DeleteGroup(t.Context(), "g")
+	first := a.DeleteTopic(ctx, "orders")
+	second := a.DeleteGroup(t.Context(), "g")
 	if took := time.Since(began); first == nil || second == nil || took >= bulkTimeout {
 		t.Errorf("after %s: %v; %v", took, first, second)
 	}

@@ -185,8 +185,10 @@ func (c *consumer) onResetOffset(r *remoting.Request) {
 }
 
 func (c *consumer) maintain() {
-	beat, balance := staggeredTicks(c.ctx, heartbeatInterval, c.cfg.Stagger), staggeredTicks(c.ctx, rebalanceInterval, c.cfg.Stagger)
-	commit, lock := staggeredTicks(c.ctx, commitInterval, c.cfg.Stagger), staggeredTicks(c.ctx, lockInterval, c.cfg.Stagger)
+	beat := staggeredTicks(c.ctx, heartbeatInterval, c.cfg.Stagger)
+	balance := staggeredTicks(c.ctx, rebalanceInterval, c.cfg.Stagger)
+	commit := staggeredTicks(c.ctx, commitInterval, c.cfg.Stagger)
+	lock := staggeredTicks(c.ctx, lockInterval, c.cfg.Stagger)
 	retry, relock := time.NewTimer(0), time.NewTimer(0) // the first rebalance and lock
 	defer retry.Stop()
 	defer relock.Stop()

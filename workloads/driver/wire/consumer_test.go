@@ -113,7 +113,8 @@ func TestMembersShareTheQueues(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 4)
-	d, b := open(t, f), &inbox{got: map[string]int{}}
+	d := open(t, f)
+	b := &inbox{got: map[string]int{}}
 	one := join(t, d, b, "one", "*")
 	two := join(t, d, b, "two", "*")
 	waitFor(t, "both own two queues", func() bool {
@@ -235,7 +236,8 @@ func TestUnfinishedWorkIsNotCommitted(t *testing.T) {
 	t.Parallel()
 	f := newFakeCluster(t)
 	f.addTopic("orders", 1)
-	release, reached := make(chan struct{}), make(chan struct{}, 1)
+	release := make(chan struct{})
+	reached := make(chan struct{}, 1)
 	b := &inbox{got: map[string]int{}}
 	c, err := open(t, f).NewConsumer(t.Context(), driver.ConsumerConfig{
 		Group: "cg", Instance: "one", Topic: "orders", Tags: "*", Threads: 2,
@@ -293,7 +295,8 @@ func TestRestartOfTheBroker(t *testing.T) {
 // for a while, and then another broker is master. The consumer goes on there at once.
 func TestFailover(t *testing.T) {
 	t.Parallel()
-	old, successor := newFakeCluster(t), newFakeCluster(t)
+	old := newFakeCluster(t)
+	successor := newFakeCluster(t)
 	for _, f := range []*fakeCluster{old, successor} {
 		f.addTopic("orders", 1)
 	}
@@ -310,7 +313,8 @@ func TestFailover(t *testing.T) {
 		}
 		return true
 	})
-	d, b := open(t, old), &inbox{got: map[string]int{}}
+	d := open(t, old)
+	b := &inbox{got: map[string]int{}}
 	c := join(t, d, b, "one", "*")
 	fill(old, 3, "")
 	waitFor(t, "what the first master had", func() bool { return b.total() == 3 })
@@ -330,7 +334,9 @@ func TestFailover(t *testing.T) {
 // sets the member to an offset after it.
 func TestNewMasterHasShorterLog(t *testing.T) {
 	t.Parallel()
-	f, s, release := newFakeCluster(t), &transcript{}, make(chan struct{})
+	f := newFakeCluster(t)
+	s := &transcript{}
+	release := make(chan struct{})
 	f.addTopic("orders", 1)
 	fill(f, 20, "")
 	var moved atomic.Bool
@@ -362,7 +368,8 @@ func TestNewMasterHasShorterLog(t *testing.T) {
 // member from joining.
 func TestSilentBroker(t *testing.T) {
 	t.Parallel()
-	f, silent := newFakeCluster(t), newFakeCluster(t)
+	f := newFakeCluster(t)
+	silent := newFakeCluster(t)
 	f.override(func(r *remoting.Request) bool {
 		switch r.Code {
 		case protocol.CodeGetRouteInfoByTopic:
@@ -393,7 +400,10 @@ func TestSilentBroker(t *testing.T) {
 // take the queues of the others.
 func TestMembersOfAllBrokers(t *testing.T) {
 	t.Parallel()
-	restarted, other, hangs, nobody := newFakeCluster(t), newFakeCluster(t), newFakeCluster(t), newFakeCluster(t)
+	restarted := newFakeCluster(t)
+	other := newFakeCluster(t)
+	hangs := newFakeCluster(t)
+	nobody := newFakeCluster(t)
 	restarted.groups["cg"] = map[string]*remoting.Conn{"one": nil}
 	other.groups["cg"] = map[string]*remoting.Conn{"two": nil, "one": nil}
 	hangs.override(func(r *remoting.Request) bool {
@@ -420,7 +430,8 @@ func TestMembersOfAllBrokers(t *testing.T) {
 // and it is no longer tried first.
 func TestHangingNameServer(t *testing.T) {
 	t.Parallel()
-	hangs, alive := newFakeCluster(t), newFakeCluster(t)
+	hangs := newFakeCluster(t)
+	alive := newFakeCluster(t)
 	alive.addTopic("orders", 2)
 	hangs.override(func(r *remoting.Request) bool {
 		r.Ignore()

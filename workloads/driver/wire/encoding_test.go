@@ -63,7 +63,8 @@ func TestJSONSendHeader(t *testing.T) {
 	if err := f.fill(&sendCall{p: p, m: &driver.Message{Tag: "TagA", Called: time.UnixMilli(77)}, to: writeQueue{to, 3}}); err != nil {
 		t.Fatal(err)
 	}
-	f.command.Opaque, f.command.Version = 6, 479
+	f.command.Opaque = 6
+	f.command.Version = 479
 	frame, _ := protocol.AppendCommand(nil, &f.command, protocol.MaxFrame)
 	const want = `{"code":310,"extFields":{"a":"pg","b":"orders","c":"TBW102","d":"4","e":"3","f":"0","g":"77","h":"0",` +
 		`"i":"WAIT\u0001true\u0002TAGS\u0001TagA\u0002","j":"0","k":"false","m":"false","n":"broker-a"},` +

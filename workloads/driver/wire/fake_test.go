@@ -204,9 +204,13 @@ func (f *fakeCluster) send(r *remoting.Request) {
 // append is called with f.mu held.
 func (f *fakeCluster) append(topic string, queue int, m protocol.Message) int64 {
 	t := f.topics[topic]
-	m.Topic, m.QueueID, m.QueueOffset = topic, int32(queue), t.base+int64(len(t.queues[queue]))
+	m.Topic = topic
+	m.QueueID = int32(queue)
+	m.QueueOffset = t.base + int64(len(t.queues[queue]))
 	m.PhysicalOffset = m.QueueOffset*1000 + int64(queue)
-	m.BornHost, m.StoreHost, m.StoreTimestamp = fakeHost, fakeHost, time.Now().UnixMilli()
+	m.BornHost = fakeHost
+	m.StoreHost = fakeHost
+	m.StoreTimestamp = time.Now().UnixMilli()
 	t.queues[queue] = append(t.queues[queue], m)
 	waiting := f.waiting
 	f.waiting = nil

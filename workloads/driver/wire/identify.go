@@ -57,7 +57,8 @@ func (a Access) Identify(ctx context.Context, addr string, preferGRPC bool) (_ S
 		probes[0], probes[1] = probes[1], probes[0]
 	}
 	for _, access := range []Access{a, other} {
-		silent, askedForCertificate := true, access.watchCertificateRequests()
+		silent := true
+		askedForCertificate := access.watchCertificateRequests()
 		for _, probe := range probes {
 			attempt, cancel := context.WithTimeout(ctx, identifyTimeout)
 			service, err := probe(access, attempt, addr)

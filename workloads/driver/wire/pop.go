@@ -151,7 +151,8 @@ func (b *popBatch) read(resp *protocol.Command) error {
 	}
 	err := protocol.DecodeMessages(bytes.Clone(resp.Body), func(m *protocol.Message) error {
 		info, err := header.Info(m, b.p.broker)
-		b.msgs, b.info = append(b.msgs, *m), append(b.info, info)
+		b.msgs = append(b.msgs, *m)
+		b.info = append(b.info, info)
 		return err
 	})
 	if err != nil {
@@ -207,7 +208,9 @@ func (b *popBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr st
 // end acknowledges a message, or delays the redelivery of a failed one. The broker does not limit the attempts,
 // so after the last one end sends the message to the dead-letter queue.
 func (b *popBatch) end(i int, failed error) {
-	p, m, info := b.p, &b.msgs[i], &b.info[i]
+	p := b.p
+	m := &b.msgs[i]
+	info := &b.info[i]
 	cfg := &p.c.cfg
 	if failed != nil && m.ReconsumeTimes < int32(cfg.MaxReconsume) {
 		wait := popRetryDelays[min(int(m.ReconsumeTimes), len(popRetryDelays)-1)]

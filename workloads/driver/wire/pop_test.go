@@ -15,7 +15,8 @@ import (
 // pop outstanding. While there is no master, it keeps looking for one.
 func TestPopFailover(t *testing.T) {
 	t.Parallel()
-	old, successor := newFakeCluster(t), newFakeCluster(t)
+	old := newFakeCluster(t)
+	successor := newFakeCluster(t)
 	old.addTopic("orders", 1)
 	var masters atomic.Pointer[map[string]string]
 	masters.Store(&map[string]string{"broker-a": old.addr})

@@ -235,7 +235,8 @@ func (p *puller) sendPull() {
 	b := p.newBatch()
 	b.state.Store(pullPending)
 	p.pending = b
-	p.header.QueueOffset, p.header.SysFlag = p.next, protocol.PullSuspend
+	p.header.QueueOffset = p.next
+	p.header.SysFlag = protocol.PullSuspend
 	cmd := protocol.Command{Code: protocol.CodePullMessage, Header: &p.header}
 	if err := p.c.client.GoTimeout(*p.addr.Load(), &cmd, pullTimeout, b.done); err != nil {
 		b.complete(nil, err)
@@ -260,7 +261,12 @@ func (b *pullBatch) complete(resp *protocol.Command, err error) {
 	if !b.state.CompareAndSwap(pullPending, pullCompleted) {
 		return
 	}
-	b.err, b.code, b.buf, b.msgs, b.finished, b.left = err, 0, b.buf[:0], b.msgs[:0], b.finished[:0], 0
+	b.err = err
+	b.code = 0
+	b.buf = b.buf[:0]
+	b.msgs = b.msgs[:0]
+	b.finished = b.finished[:0]
+	b.left = 0
 	if err == nil {
 		b.code = resp.Status
 		b.read(resp)
@@ -297,7 +303,8 @@ func (b *pullBatch) read(resp *protocol.Command) {
 	if resp.Status != protocol.RespSuccess {
 		return
 	}
-	b.buf, b.fetched = append(b.buf, resp.Body...), time.Now()
+	b.buf = append(b.buf, resp.Body...)
+	b.fetched = time.Now()
 	for at := 0; at < len(b.buf); {
 		b.msgs = append(b.msgs, protocol.Message{})
 		n, err := protocol.DecodeMessage(b.buf[at:], &b.msgs[len(b.msgs)-1])
@@ -313,7 +320,8 @@ func (b *pullBatch) read(resp *protocol.Command) {
 func (p *puller) accept(b *pullBatch) (wait time.Duration) {
 	if b.err != nil {
 		p.handleFailure(b.err)
-		b.msgs, b.next = b.msgs[:0], p.next
+		b.msgs = b.msgs[:0]
+		b.next = p.next
 		return p.c.backoff
 	}
 	p.recordFetches(b)
@@ -330,7 +338,8 @@ func (p *puller) recordFetches(b *pullBatch) {
 		b.fetches = append(b.fetches, driver.Fetch{
 			Known: true, Moved: i == 0 && p.next <= previous, Previous: previous, Gap: max(0, offset-p.frontier),
 		})
-		previous, p.frontier = offset, max(p.frontier, offset+1)
+		previous = offset
+		p.frontier = max(p.frontier, offset+1)
 	}
 	p.previous.Store(previous)
 }

@@ -243,7 +243,8 @@ func allocateAveragely(queues []routedQueue, members []string, me string) []rout
 	if index < 0 || len(queues) == 0 {
 		return nil
 	}
-	share, rest := len(queues)/len(members), len(queues)%len(members)
+	share := len(queues) / len(members)
+	rest := len(queues) % len(members)
 	from := index*share + min(index, rest)
 	if index < rest {
 		share++
@@ -302,7 +303,10 @@ func (c *consumer) restart(p *puller, offset int64) {
 	c.nameServers.log.Log(context.Background(), level, "queue restarts at another offset",
 		"topic", p.q.Topic, "queue", p.q.QueueID, "offset", offset)
 	next := newPuller(c, routedQueue{p.q, *p.addr.Load()})
-	next.predecessor, next.next, next.position, next.located = p, offset, offset, true
+	next.predecessor = p
+	next.next = offset
+	next.position = offset
+	next.located = true
 	next.lockedAt.Store(p.lockedAt.Load())
 	next.previous.Store(p.previous.Load())
 	p.halt()

@@ -66,7 +66,8 @@ func (q *pendingRequests) onSendResult(c *sendCall, res driver.Result) {
 	if r.replied {
 		res.Outcome = driver.Acked
 	}
-	r.stored, r.res = true, res
+	r.stored = true
+	r.res = res
 	q.mu.Unlock()
 	if over {
 		c.finish(res)
@@ -116,7 +117,8 @@ func (p *producer) sweepRequests() {
 
 func (q *pendingRequests) expire(now time.Time) {
 	for _, r := range q.removeIf(func(r *pendingRequest) bool { return r.stored && !now.Before(r.deadline) }) {
-		r.res.Outcome, r.res.Remark = driver.NoReply, "the message was stored; nobody replied in time"
+		r.res.Outcome = driver.NoReply
+		r.res.Remark = "the message was stored; nobody replied in time"
 		r.c.finish(r.res)
 	}
 }
@@ -124,7 +126,8 @@ func (q *pendingRequests) expire(now time.Time) {
 // abandon ends the remaining requests when the connections are closed.
 func (q *pendingRequests) abandon() {
 	for _, r := range q.removeIf(func(*pendingRequest) bool { return true }) {
-		r.res.Outcome, r.res.Remark = driver.Broken, "closed before the reply arrived"
+		r.res.Outcome = driver.Broken
+		r.res.Remark = "closed before the reply arrived"
 		r.c.finish(r.res)
 	}
 }

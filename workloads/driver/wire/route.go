@@ -100,7 +100,8 @@ func (w *routeWatchers) add(topic string, c chan<- struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.channels == nil {
-		w.channels, w.masters = map[string][]chan<- struct{}{}, map[string]string{}
+		w.channels = map[string][]chan<- struct{}{}
+		w.masters = map[string]string{}
 	}
 	w.channels[topic] = append(w.channels[topic], c)
 }

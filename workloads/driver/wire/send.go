@@ -58,14 +58,16 @@ func (c *sendCall) result(resp *protocol.Command, response *protocol.SendMessage
 		res.Outcome, res.Remark = outcomeOf(err), err.Error()
 		return res
 	}
-	res.Outcome, res.Code = rocketmq.OutcomeOf(int32(resp.Status)), int32(resp.Status)
+	res.Outcome = rocketmq.OutcomeOf(int32(resp.Status))
+	res.Code = int32(resp.Status)
 	if res.Outcome != driver.Acked && resp.Remark != "" {
 		res.Remark = strings.Clone(resp.Remark)
 	}
 	switch res.Outcome {
 	case driver.Acked, driver.FlushDiskTimeout, driver.FlushSlaveTimeout, driver.SlaveNotAvailable:
 		if err := response.Decode(resp.Fields); err == nil {
-			res.Queue, res.Offset = response.QueueID, response.QueueOffset
+			res.Queue = response.QueueID
+			res.Offset = response.QueueOffset
 			if c.m.IsDelayed() {
 				res.Offset = -1 // the response has the offset in the delay queue
 			}
@@ -126,7 +128,8 @@ func (f *requestBuffer) fill(c *sendCall) error {
 		f.header.SysFlag = protocol.SysFlagPrepared
 	}
 	if body, ok := rocketmq.Compress(f.batch[:0], m.Body, c.p.cfg.Compression, c.p.cfg.CompressFrom); ok {
-		f.batch, f.command.Body = body, body
+		f.batch = body
+		f.command.Body = body
 		f.header.SysFlag |= protocol.SysFlagCompressed | compressionFlags[c.p.cfg.Compression]
 	}
 	if b := f.properties(c); len(b) > 0 {
@@ -177,7 +180,9 @@ func (f *requestBuffer) fillBatch(c *sendCall) error {
 		}
 		f.batch = protocol.AppendBatchItem(f.batch, 0, item.Body, protocol.UnsafeString(f.props))
 	}
-	f.header.SendTemplate, f.command.Code, f.command.Body = c.to.batch, protocol.CodeSendBatchMessage, f.batch
+	f.header.SendTemplate = c.to.batch
+	f.command.Code = protocol.CodeSendBatchMessage
+	f.command.Body = f.batch
 	return nil
 }
 

@@ -15,7 +15,8 @@ import (
 // nothing is committed over it meanwhile.
 func TestSendBackFails(t *testing.T) {
 	t.Parallel()
-	f, s := newFakeCluster(t), &transcript{}
+	f := newFakeCluster(t)
+	s := &transcript{}
 	f.addTopic("orders", 1)
 	fill(f, 3, "")
 	f.override(func(r *remoting.Request) bool {

@@ -37,7 +37,8 @@ func strategyFor(cfg *driver.ConsumerConfig) consumeStrategy {
 		w = consumeStrategy{deliver: (*puller).deliverInOrder, onFailure: retryLocally, prefetch: true, sequential: true,
 			locks: !cfg.Broadcast}
 	case driver.Pull:
-		w.deliver, w.prefetch = (*puller).deliverAndCommit, false
+		w.deliver = (*puller).deliverAndCommit
+		w.prefetch = false
 	}
 	if cfg.Broadcast && !w.sequential {
 		w.onFailure = skipMessage

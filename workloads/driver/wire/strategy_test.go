@@ -35,7 +35,9 @@ func (s *transcript) all() []string {
 
 func joinAs(t *testing.T, f *fakeCluster, cfg driver.ConsumerConfig) *consumer {
 	t.Helper()
-	cfg.Group, cfg.Instance, cfg.Topic = "cg", "one", "orders"
+	cfg.Group = "cg"
+	cfg.Instance = "one"
+	cfg.Topic = "orders"
 	c, err := open(t, f).NewConsumer(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +57,8 @@ func numbers(from, to int) (out []string) {
 // queue, and at the end the queue is free.
 func TestOrderlyWaitsForTheLock(t *testing.T) {
 	t.Parallel()
-	f, s := newFakeCluster(t), &transcript{}
+	f := newFakeCluster(t)
+	s := &transcript{}
 	f.addTopic("orders", 1)
 	f.setLock("orders|0", "other")
 	fill(f, 10, "")
@@ -86,7 +89,8 @@ func TestLocksOfAllBrokers(t *testing.T) {
 	t.Parallel()
 	c := open(t, newFakeCluster(t)).newConsumer(driver.ConsumerConfig{Group: "cg", Topic: "orders", Mode: driver.Orderly})
 	defer c.client.Close()
-	all, left := make(chan struct{}), atomic.Int32{}
+	all := make(chan struct{})
+	left := atomic.Int32{}
 	for range 2 {
 		f := newFakeCluster(t)
 		left.Add(1)
@@ -114,7 +118,8 @@ func TestLocksOfAllBrokers(t *testing.T) {
 // again, it begins where the group is by then.
 func TestLostLock(t *testing.T) {
 	t.Parallel()
-	f, s := newFakeCluster(t), &transcript{}
+	f := newFakeCluster(t)
+	s := &transcript{}
 	f.addTopic("orders", 1)
 	c := joinAs(t, f, driver.ConsumerConfig{Mode: driver.Orderly, Threads: 4, Handle: s.take})
 	await(t, c.Ready())
@@ -139,9 +144,12 @@ func TestLostLock(t *testing.T) {
 // twice.
 func TestQueueReassignedDuringRelease(t *testing.T) {
 	t.Parallel()
-	f, s, other := newFakeCluster(t), &transcript{}, &transcript{}
+	f := newFakeCluster(t)
+	s := &transcript{}
+	other := &transcript{}
 	f.addTopic("orders", 2)
-	release, reached := make(chan struct{}), make(chan struct{}, 1)
+	release := make(chan struct{})
+	reached := make(chan struct{}, 1)
 	one := joinAs(t, f, driver.ConsumerConfig{Mode: driver.Orderly, Threads: 4, Handle: func(r *driver.Received) error {
 		if string(r.Body) == "m1" {
 			reached <- struct{}{}
@@ -187,7 +195,10 @@ func TestQueueReassignedDuringRelease(t *testing.T) {
 func TestResetByTheBroker(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []driver.Mode{driver.Push, driver.Orderly} {
-		f, s, release, reached := newFakeCluster(t), &transcript{}, make(chan struct{}), make(chan struct{})
+		f := newFakeCluster(t)
+		s := &transcript{}
+		release := make(chan struct{})
+		reached := make(chan struct{})
 		f.addTopic("orders", 1)
 		fill(f, 20, "")
 		once := sync.OnceFunc(func() {
@@ -231,7 +242,8 @@ func (f *fakeCluster) memberConn(id string) *remoting.Conn {
 
 func TestFromLast(t *testing.T) {
 	t.Parallel()
-	f, s := newFakeCluster(t), &transcript{}
+	f := newFakeCluster(t)
+	s := &transcript{}
 	f.addTopic("orders", 1)
 	fill(f, 7, "")
 	c := joinAs(t, f, driver.ConsumerConfig{FromLast: true, Threads: 1, Handle: s.take})

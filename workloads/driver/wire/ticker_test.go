@@ -11,7 +11,8 @@ import (
 func TestTickerIsStaggered(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		start, tick := time.Now(), staggeredTicks(t.Context(), 4*time.Second, 0.25)
+		start := time.Now()
+		tick := staggeredTicks(t.Context(), 4*time.Second, 0.25)
 		for _, want := range []time.Duration{3 * time.Second, 7 * time.Second} {
 			<-tick
 			if got := time.Since(start); got != want {

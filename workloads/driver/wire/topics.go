@@ -93,7 +93,8 @@ func (a *Admin) CreateTopics(ctx context.Context, topics []string, queues int, a
 		return nil, err
 	}
 	config := protocol.NewTopicConfig("")
-	config.ReadQueueNums, config.WriteQueueNums = int32(queues), int32(queues)
+	config.ReadQueueNums = int32(queues)
+	config.WriteQueueNums = int32(queues)
 	if accepts != "" {
 		config.Attributes = map[string]string{"+message.type": string(accepts)}
 	}
@@ -184,9 +185,12 @@ func (a *Admin) eachLag(ctx context.Context, group string, topics []string, f fu
 	if err != nil {
 		return err
 	}
-	header, timeout := &protocol.GetConsumeStatsRequestHeader{ConsumerGroup: group, Topic: topics[0]}, adminTimeout
+	header := &protocol.GetConsumeStatsRequestHeader{ConsumerGroup: group, Topic: topics[0]}
+	timeout := adminTimeout
 	if len(topics) > 1 {
-		header.Topic, header.TopicList, timeout = "", strings.Join(topics, ";"), bulkTimeout
+		header.Topic = ""
+		header.TopicList = strings.Join(topics, ";")
+		timeout = bulkTimeout
 	}
 	var mu sync.Mutex
 	masters := firstOfEachBroker(r.readable)

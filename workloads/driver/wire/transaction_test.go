@@ -24,7 +24,8 @@ func endOf(r *remoting.Request) ended {
 // halfCluster responds to half messages with code, and to END_TRANSACTION with endCode.
 func halfCluster(t *testing.T, code, endCode protocol.ResponseCode) (*fakeCluster, chan ended) {
 	t.Helper()
-	f, ends := newFakeCluster(t), make(chan ended, 10)
+	f := newFakeCluster(t)
+	ends := make(chan ended, 10)
 	f.addTopic("orders", 1)
 	f.override(func(r *remoting.Request) bool {
 		switch r.Code {
@@ -166,7 +167,8 @@ func TestHeartbeatAfterBrokerRestart(t *testing.T) {
 // outstanding.
 func TestHeartbeatDelaysNoRoute(t *testing.T) {
 	t.Parallel()
-	frozen, next := newFakeCluster(t), newFakeCluster(t)
+	frozen := newFakeCluster(t)
+	next := newFakeCluster(t)
 	frozen.addTopic("orders", 1)
 	p, err := open(t, frozen).NewProducer(t.Context(), driver.ProducerConfig{
 		Group: "pg", Instance: "p", Topic: "orders", Request: true, Done: func(*driver.Message, driver.Result) {},

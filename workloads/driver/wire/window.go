@@ -98,7 +98,8 @@ func (b *pullBatch) begin() bool {
 func (b *pullBatch) fill(i int, r *driver.Received) (m *protocol.Message, addr string) {
 	m = &b.msgs[i]
 	fillReceived(r, m, b.p.q.BrokerName)
-	r.Fetch, r.Fetched = b.fetches[i], b.fetched
+	r.Fetch = b.fetches[i]
+	r.Fetched = b.fetched
 	return m, *b.p.addr.Load()
 }
 
@@ -246,7 +247,8 @@ func (p *puller) awaitIdle() {
 	for stop := p.c.ctx.Done(); p.busy(); {
 		select {
 		case <-stop:
-			stop, limit = nil, time.Now().Add(releaseTimeout)
+			stop = nil
+			limit = time.Now().Add(releaseTimeout)
 		case <-tick.C:
 		}
 		if time.Now().After(limit) && (stop == nil || !p.c.strategy.sequential) {

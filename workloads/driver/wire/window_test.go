@@ -76,7 +76,8 @@ func TestFirstCommitsAreLost(t *testing.T) {
 func TestNewMasterGetsTheOffset(t *testing.T) {
 	t.Parallel()
 	p := newPuller(&consumer{ctx: t.Context()}, routedQueue{Addr: "old"})
-	p.located, p.position = true, 45
+	p.located = true
+	p.position = 45
 	for _, master := range []string{"old", "new"} {
 		p.setMaster(master)
 		next, done := p.beginCommit()

@@ -119,7 +119,8 @@ func (n *nameServers) reportError(op driver.Op, err error) {
 	n.log.Debug("a request failed", "request", op, "error", err)
 	failure := driver.ClientError{Op: op, Text: err.Error()}
 	if r, ok := errors.AsType[*protocol.ResponseError](err); ok {
-		failure.Code, failure.Text = int32(r.Code), r.Remark
+		failure.Code = int32(r.Code)
+		failure.Text = r.Remark
 	}
 	if report := n.report.Load(); report != nil {
 		(*report)(failure)

@@ -183,7 +183,8 @@ func respondWith(n protocol.ResponseCode) func(*remoting.Request) bool {
 // at once, and a broker that came back elsewhere is used.
 func TestFailureLooksUpTheRoute(t *testing.T) {
 	t.Parallel()
-	f, g := newFakeCluster(t), newFakeCluster(t)
+	f := newFakeCluster(t)
+	g := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	g.addTopic("orders", 1)
 	p, done := newProducer(t, open(t, f), testTimeout)
@@ -230,7 +231,8 @@ func TestRejectionLooksUpTheRoute(t *testing.T) {
 // keeps polling the route, though no send fails, and uses the broker once it is back.
 func TestReturningBrokerIsUsed(t *testing.T) {
 	t.Parallel()
-	f, g := newFakeCluster(t), newFakeCluster(t)
+	f := newFakeCluster(t)
+	g := newFakeCluster(t)
 	f.addTopic("orders", 1)
 	g.addTopic("orders", 1)
 	both := map[string]string{"broker-a": f.addr, "broker-b": g.addr}
@@ -362,7 +364,8 @@ func plain(*driver.Message) {}
 // loaded sets the optional attributes that must not cause allocations.
 func loaded(m *driver.Message) {
 	m.Properties = []driver.Property{{Name: "colour", Value: "red"}, {Name: "size", Value: "42"}}
-	m.DelayLevel, m.DeliverAt = 3, time.UnixMilli(1<<41)
+	m.DelayLevel = 3
+	m.DeliverAt = time.UnixMilli(1 << 41)
 }
 
 func batched(m *driver.Message) {

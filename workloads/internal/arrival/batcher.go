@@ -92,9 +92,13 @@ func (b *Batcher) take(from *batch, at time.Duration) Arrival {
 		from.items[i].Waited = at - from.items[i].at
 	}
 	a := from.first
-	a.At, a.Messages, a.Items = at, len(from.items), from.items
-	from.items, from.bytes = b.returned[0][:0], 0
-	b.returned, b.phase = [2][]Item{b.returned[1], a.Items}, a.Phase
+	a.At = at
+	a.Messages = len(from.items)
+	a.Items = from.items
+	from.items = b.returned[0][:0]
+	from.bytes = 0
+	b.returned = [2][]Item{b.returned[1], a.Items}
+	b.phase = a.Phase
 	b.order.MoveBefore(from.element, b.boundary)
 	return a
 }
@@ -103,7 +107,8 @@ func (b *Batcher) take(from *batch, at time.Duration) Arrival {
 func (b *Batcher) SkipPhase() {
 	for e := b.boundary.Next(); e != nil; e = b.boundary.Next() {
 		dropped := e.Value.(*batch)
-		dropped.items, dropped.bytes = dropped.items[:0], 0
+		dropped.items = dropped.items[:0]
+		dropped.bytes = 0
 		b.order.MoveBefore(e, b.boundary)
 	}
 	if b.more && b.next.Phase == b.phase {

@@ -137,7 +137,8 @@ func (d *phaseCurve) setArrivals(a *workloads.Arrivals) {
 	case workloads.Closed:
 	case workloads.Trace:
 		n := sort.Search(len(a.Times), func(i int) bool { return a.Times[i] >= d.length })
-		d.trace, d.total = a.Times[:n], float64(n)
+		d.trace = a.Times[:n]
+		d.total = float64(n)
 	default:
 		d.poisson = a.Process == workloads.Poisson
 		d.setRate(a.Rate)
@@ -175,12 +176,15 @@ func FirstClosed(plan *workloads.Plan, g int) int64 {
 // setRate builds the segments. The first rate also holds before its point, and the last one after it.
 func (d *phaseCurve) setRate(points []workloads.RatePoint) {
 	for i, p := range points {
-		from, end, rate := p.At, d.length, p.PerSecond
+		from := p.At
+		end := d.length
+		rate := p.PerSecond
 		if i == 0 {
 			d.addSegment(0, min(from, d.length), d.length, rate, rate)
 		}
 		if i+1 < len(points) {
-			end, rate = points[i+1].At, points[i+1].PerSecond
+			end = points[i+1].At
+			rate = points[i+1].PerSecond
 		}
 		d.addSegment(from, end, d.length, p.PerSecond, rate)
 	}
@@ -202,13 +206,19 @@ func (d *phaseCurve) addSegment(a, b, limit time.Duration, p, q float64) {
 // enterPhase makes phase i the current one. carry is the value of Λ at its first constant arrival.
 func (s *Schedule) enterPhase(i int, carry float64) {
 	if i > 0 && s.phases[i-1].reserved > 0 { // so that all shards continue with the same number
-		s.number, carry = s.first+s.phases[i-1].reserved, s.offset
+		s.number = s.first + s.phases[i-1].reserved
+		carry = s.offset
 	}
-	s.phase, s.segment, s.sum, s.first, s.sent = i, 0, carry, s.number, 0
+	s.phase = i
+	s.segment = 0
+	s.sum = carry
+	s.first = s.number
+	s.sent = 0
 	switch {
 	case i == len(s.phases):
 	case s.phases[i].messages > 0:
-		s.gaps, s.sum = s.phases[i].seed, 0
+		s.gaps = s.phases[i].seed
+		s.sum = 0
 	case s.phases[i].poisson:
 		s.gaps = s.phases[i].seed
 		s.sum = s.drawGap()
@@ -234,7 +244,8 @@ func (s *Schedule) SkipPhase() { s.enterPhase(s.phase+1, s.offset) }
 
 // nextCounted returns the next arrival of a phase with an exact number of messages.
 func (s *Schedule) nextCounted(p *phaseCurve) (a Arrival) {
-	left, batch := p.messages-s.sent, int64(s.batch)
+	left := p.messages - s.sent
+	batch := int64(s.batch)
 	n := min(left, batch)
 	if p.poisson { // the lowest of the remaining uniform samples
 		s.sum -= float64((p.total - s.sum) * math.Expm1(-s.gaps.Exponential()/float64((left+batch-1)/batch)))

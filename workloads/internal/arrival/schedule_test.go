@@ -106,7 +106,8 @@ func TestConstantTimesAreExact(t *testing.T) {
 		}
 	}
 	// A long run ends where it should: nothing adds up.
-	s, last := NewSchedule(planOf(1, flat(1000*time.Second, 3000)), 0), Arrival{}
+	s := NewSchedule(planOf(1, flat(1000*time.Second, 3000)), 0)
+	last := Arrival{}
 	for a, ok := s.Next(); ok; a, ok = s.Next() {
 		last = a
 	}
@@ -243,7 +244,8 @@ func drawPhase(t *rapid.T) workloads.Phase {
 // checkCount compares the number of arrivals with the integral of the rate: within one for a constant process,
 // and within seven standard deviations for Poisson.
 func checkCount(t *rapid.T, p workloads.Phase, count int) {
-	want, bound := p.Arrivals[0].Planned(p.Duration), 1+roundingSlack
+	want := p.Arrivals[0].Planned(p.Duration)
+	bound := 1 + roundingSlack
 	if p.Arrivals[0].Process == workloads.Poisson {
 		bound = 7*math.Sqrt(want) + 7
 	}
@@ -268,10 +270,12 @@ func TestPoissonGaps(t *testing.T) {
 				x := at.Seconds()
 				return c.from*x + (c.to-c.from)*x*x/(2*length.Seconds())
 			}
-			gaps, before := make([]float64, 0, len(all)), 0.
+			gaps := make([]float64, 0, len(all))
+			before := 0.
 			for _, a := range all {
 				now := cumulative(a.At)
-				gaps, before = append(gaps, now-before), now
+				gaps = append(gaps, now-before)
+				before = now
 			}
 			n := float64(len(gaps))
 			if want := cumulative(length); math.Abs(n-want) > 4*math.Sqrt(want) {
@@ -294,7 +298,9 @@ func TestPoissonGaps(t *testing.T) {
 }
 
 func correlation(x []float64) float64 {
-	mean, product, square := 0., 0., 0.
+	mean := 0.
+	product := 0.
+	square := 0.
 	for _, v := range x {
 		mean += v / float64(len(x))
 	}
@@ -328,7 +334,8 @@ func TestPoissonSeeds(t *testing.T) {
 		phaseOf(time.Second, workloads.Poisson, workloads.RatePoint{PerSecond: 500}),
 		phaseOf(time.Second, workloads.Poisson, workloads.RatePoint{PerSecond: 500}),
 	}
-	one, other := arrivalsOf(planOf(1, phases...)), arrivalsOf(planOf(2, phases...))
+	one := arrivalsOf(planOf(1, phases...))
+	other := arrivalsOf(planOf(2, phases...))
 	if one[0].At == other[0].At && one[1].At == other[1].At {
 		t.Error("seeds 1 and 2 give the same arrivals")
 	}

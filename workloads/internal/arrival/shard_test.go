@@ -41,7 +41,8 @@ func TestBatches(t *testing.T) {
 	t.Parallel()
 	plan := planOf(1, flat(time.Second, 10), flat(time.Second, 10), closedLoop(time.Second), trace(time.Second, 5, 6), flat(time.Second, 10))
 	plan.Producers[0].Batch = 4
-	all, messages := arrivalsOf(plan), make([]int, 5)
+	all := arrivalsOf(plan)
+	messages := make([]int, 5)
 	for i, a := range all {
 		messages[a.Phase] += a.Messages
 		if a.Number != int64(i) || a.Index != int64(i)*4 || a.Messages != 4 {
@@ -116,9 +117,11 @@ func TestClosedIndices(t *testing.T) {
 	for seed := range uint64(50) {
 		poisson := phaseOf(time.Second, workloads.Poisson, workloads.RatePoint{PerSecond: 3000})
 		plan := planOf(seed, poisson, closedLoop(time.Second), flat(time.Second, 100.5), trace(time.Second, 1, 2, 3), poisson)
-		plan.Producers[0].Count, plan.Producers[0].Batch = 3, 2
+		plan.Producers[0].Count = 3
+		plan.Producers[0].Batch = 2
 		all := arrivalsOf(plan)
-		first, last := FirstClosed(plan, 0), all[len(all)-1]
+		first := FirstClosed(plan, 0)
+		last := all[len(all)-1]
 		if first <= last.Number || first%3 != 0 || first > last.Number+3000 {
 			t.Errorf("seed %d: closed loops begin with send %d, the last of the schedule is %d", seed, first, last.Number)
 		}

@@ -77,7 +77,8 @@ func (r *runEvidence) isProxied() bool { return len(r.Profile.Endpoints) > 0 }
 
 // measureLink sets link, and returns the round trip to the node that the producers connect to, or 0 if it is not known.
 func (s *sendPath) measureLink() float64 {
-	p, ends := s.phase, []*nodeEvidence{s.master}
+	p := s.phase
+	ends := []*nodeEvidence{s.master}
 	if p.run.isProxied() {
 		ends = p.nodesWith(results.RoleProxy)
 	}
@@ -145,7 +146,8 @@ func (s *sendPath) receiveParts() []results.LatencyPart {
 			endToEnd = endToEnd.plus(o.Latency.Mean, float64(o.Latency.Count))
 		}
 	}
-	t, untilHandler := s.received, max(0, endToEnd.value()-s.sends.Latency.Mean)
+	t := s.received
+	untilHandler := max(0, endToEnd.value()-s.sends.Latency.Mean)
 	processing := part(ratio(t.Processing, t.Count), results.StageProcessing)
 	switch {
 	case t.Count == 0 || endToEnd.weight == 0:

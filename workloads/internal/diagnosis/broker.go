@@ -59,7 +59,8 @@ func (s *sendPath) cost(delay float64) float64 {
 
 // compare reports whether a delay of the broker is notable, and describes it beside that of the median peer.
 func (b *brokerReview) compare(delayOf func(*sendPath) float64) (text i18n.Message, notable bool) {
-	own, noise := delayOf(b.sendPath), b.phase.noise()
+	own := delayOf(b.sendPath)
+	noise := b.phase.noise()
 	limit := minCommonDelay + noiseFactor*noise
 	text = i18n.Plain(i18n.Micros(own))
 	if len(b.peers) > 0 {
@@ -107,7 +108,8 @@ func (b *brokerReview) checkStalls() {
 		return
 	}
 	trips := b.master.roundTrips
-	long, all := trips.above(b.network+longStall), trips.above(0)
+	long := trips.above(b.network + longStall)
+	all := trips.above(0)
 	if long.sum >= b.master.stall()*all.weight/2 && trips.quantile(0.5) < b.network+longStall/10 {
 		b.report(b.inside, results.CausePauses, i18n.Sprintf("its process pauses"),
 			i18n.Sprintf("%.0f of %.0f trivial requests waited long, up to %s, while half took at most %s",
@@ -125,7 +127,9 @@ func (b *brokerReview) checkStalls() {
 // even the fastest probes. Their round trips then vary by a good part of their length, unlike those over a slow link, so
 // the wait counts from the kernel's round trip.
 func (s *sendPath) probeWait() float64 {
-	stall, base, kernel := s.master.stall(), s.master.baseRoundTrip(), float64(s.link.MinRoundTrip)
+	stall := s.master.stall()
+	base := s.master.baseRoundTrip()
+	kernel := float64(s.link.MinRoundTrip)
 	if s.phase.run.isProxied() || kernel == 0 || stall-s.phase.noise() < base/2 {
 		return stall
 	}
@@ -155,7 +159,8 @@ func (s *sendPath) timeOf(bytes mean) float64 {
 // checkAfterStore decides between the disk and a slave, for which a stored message waits at the same time.
 func (b *brokerReview) checkAfterStore() {
 	delay, notable := b.compare((*sendPath).storeTime)
-	disk, slave := notable && b.settings.mayFlushSynchronously(), notable && b.mayWaitForSlave()
+	disk := notable && b.settings.mayFlushSynchronously()
+	slave := notable && b.mayWaitForSlave()
 	if !b.isDivided && b.settings == nil {
 		disk, slave = false, false
 	}
@@ -259,7 +264,8 @@ func (s *sendPath) isRejectedWith(texts ...string) bool {
 }
 
 func (s *sendPath) describeFailures() i18n.Message {
-	errors, share := s.sends.Errors, ratio(s.sends.Failures(), s.sends.Planned)
+	errors := s.sends.Errors
+	share := ratio(s.sends.Failures(), s.sends.Planned)
 	if share < minFailureShare {
 		return i18n.None
 	}

@@ -23,7 +23,8 @@ const (
 
 // clusterFindings returns the findings about brokers, slaves and proxies.
 func (p *phaseEvidence) clusterFindings(paths []*sendPath) []candidate {
-	proxies, all := p.proxyFindings(), []candidate(nil)
+	proxies := p.proxyFindings()
+	all := []candidate(nil)
 	for _, s := range paths {
 		b := &brokerReview{sendPath: s, peers: slices.DeleteFunc(slices.Clone(paths), func(o *sendPath) bool { return o == s || o.sends.Count == 0 })}
 		for _, c := range proxies {
@@ -37,9 +38,11 @@ func (p *phaseEvidence) clusterFindings(paths []*sendPath) []candidate {
 // joinCommon makes one finding of a cause that all brokers have. Those that a busy machine imitates are charged to it.
 func (p *phaseEvidence) joinCommon(all []candidate, paths []*sendPath) []candidate {
 	brokers := len(paths)
-	count, impact := map[results.Cause]int{}, map[results.Cause]float64{}
+	count := map[results.Cause]int{}
+	impact := map[results.Cause]float64{}
 	for _, c := range all {
-		count[c.Cause], impact[c.Cause] = count[c.Cause]+1, impact[c.Cause]+c.impact
+		count[c.Cause] = count[c.Cause] + 1
+		impact[c.Cause] = impact[c.Cause] + c.impact
 	}
 	for i := range all {
 		c := &all[i]
@@ -86,7 +89,8 @@ func (p *phaseEvidence) proxyFindings() (all []candidate) {
 	}
 	proxies := p.nodesWith(results.RoleProxy)
 	for _, n := range proxies {
-		trip, limit := n.roundTrips.above(0).value(), minCommonDelay
+		trip := n.roundTrips.above(0).value()
+		limit := minCommonDelay
 		evidence := i18n.Sprintf("a trivial request to it takes %s, and a send %s", i18n.Micros(trip), i18n.Micros(p.sends.Latency.Mean))
 		if direct != nil {
 			limit = max(2*minDelay, peerFactor*slices.Min(direct))
@@ -118,7 +122,10 @@ func (p *phaseEvidence) silentNodeFindings(paths []*sendPath) (all []candidate) 
 			i18n.Sprintf("%d of %d trivial requests to %s had no response", n.unanswered, n.probes(), n.Address),
 			i18n.Sprintf("check that its process runs, and read its log and its garbage collection log"))}
 		if n.Role == results.RoleSlave {
-			c.Cause, c.Where, c.Part, c.What = results.CauseSlaveDown, n.Broker, name, i18n.Sprintf("its slave %s did not respond", name)
+			c.Cause = results.CauseSlaveDown
+			c.Where = n.Broker
+			c.Part = name
+			c.What = i18n.Sprintf("its slave %s did not respond", name)
 		}
 		for _, s := range paths {
 			if (n.Broker == "" || s.covers(n.Broker)) && !s.isLossy() && (n.Role != results.RoleSlave || s.mayWaitForSlave()) {

@@ -86,8 +86,10 @@ func (g *groupLoad) explain() (f results.Finding, ok bool) {
 		return f, false
 	}
 	name, queue := highest(g.queues, func(t results.DeliveryTimes) int64 { return t.Count })
-	each, eachOfOthers := ratio(member.Processing, member.Count), ratio(g.total.Processing-member.Processing, g.total.Count-member.Count)
-	route, queues := routeOf(g.phase.run.topology, g.Topic), 0
+	each := ratio(member.Processing, member.Count)
+	eachOfOthers := ratio(g.total.Processing-member.Processing, g.total.Count-member.Count)
+	route := routeOf(g.phase.run.topology, g.Topic)
+	queues := 0
 	for _, q := range route.Brokers {
 		queues += q.Write
 	}

@@ -35,17 +35,21 @@ type brokerModel struct {
 
 func (m *model) record(t *testing.T) *results.Record {
 	run := results.Run{Profile: results.Profile{Kind: "external"}, Ledger: results.Ledger{Groups: []results.GroupLedger{{Name: "g"}}}}
-	phase, all := results.Phase{Name: "load", EndMillis: 10_000}, results.Operation{Name: results.OpSend, Planned: 2000, Count: 2000, Completed: 2000, Sends: 2000, Rate: 200}
-	route, point := results.TopicRoute{Name: "t", Brokers: map[string]results.QueueCounts{}}, results.Point{Phase: "load"}
+	phase := results.Phase{Name: "load", EndMillis: 10_000}
+	all := results.Operation{Name: results.OpSend, Planned: 2000, Count: 2000, Completed: 2000, Sends: 2000, Rate: 200}
+	route := results.TopicRoute{Name: "t", Brokers: map[string]results.QueueCounts{}}
+	point := results.Point{Phase: "load"}
 	s := results.Samples{
 		Nodes:       []results.NodeSample{{Name: "n", Role: results.RoleNameServer, RoundTrips: []int64{100, 100 + 2*m.noise}}},
 		Connections: map[string]results.Connections{}, ReplicationLag: map[string]int64{}, Lateness: map[string]int64{},
 		Topology: &results.Topology{Masters: []string{"a", "b"}, Topics: []results.TopicRoute{route}, Groups: []results.GroupTopology{m.group}},
 	}
 	for member, b := range []brokerModel{m.a, m.b} {
-		name, trips := s.Topology.Masters[member], slices.Repeat([]int64{b.network}, 20)
+		name := s.Topology.Masters[member]
+		trips := slices.Repeat([]int64{b.network}, 20)
 		for i, stall := range b.stalls {
-			trips[i], b.queue = trips[i]+stall, b.queue+stall/20
+			trips[i] = trips[i] + stall
+			b.queue = b.queue + stall/20
 		}
 		latency := m.lateness + b.network + b.queue + max(b.flush, b.replication)
 		send := results.Operation{Name: results.OpSend, Broker: name, Planned: 1000, Count: 1000, Completed: 1000, CompletedBytes: 800_000}
@@ -61,15 +65,19 @@ func (m *model) record(t *testing.T) *results.Record {
 		s.Nodes = append(s.Nodes, slave, results.NodeSample{Name: name, Role: results.RoleMaster, Broker: name, Address: name, RoundTrips: trips,
 			Stats: map[string]float64{results.StatSendQueueWait: b.headWait, results.StatUnflushed: float64(b.flush / 10)}})
 		s.Connections[name] = results.Connections{Sent: 1000, Retransmitted: b.retransmitted, MinRoundTrip: b.kernelRoundTrip}
-		s.ReplicationLag[name], s.Lateness[name], route.Brokers[name] = b.replication/10, m.lateness, b.queues
-		n, fastest := b.messages, b.clockAhead+b.network/2
+		s.ReplicationLag[name] = b.replication / 10
+		s.Lateness[name] = m.lateness
+		route.Brokers[name] = b.queues
+		n := b.messages
+		fastest := b.clockAhead + b.network/2
 		s.Deliveries = append(s.Deliveries, results.DeliverySample{Phase: "load", Group: "g", Member: member, Broker: name, DeliveryTimes: results.DeliveryTimes{
 			Count: n, Latency: n * (latency + b.wait), Processing: n * b.processing,
 			Stored: n, UntilStored: n * (fastest + m.lateness + b.queue - 500), MinUntilStored: fastest - 1000,
 		}})
 	}
 	all.ServiceTime = results.Latency{Count: 2000, Mean: all.Latency.Mean - float64(m.lateness)}
-	phase.Operations, run.Generator.Lateness = []results.Operation{all}, results.Latency{Count: 2000, Mean: float64(m.lateness)}
+	phase.Operations = []results.Operation{all}
+	run.Generator.Lateness = results.Latency{Count: 2000, Mean: float64(m.lateness)}
 	run.Phases = []results.Phase{phase}
 	m.finish(&run, &s)
 	point.Samples = s
@@ -93,7 +101,8 @@ func diagnose(t *testing.T, change func(*model)) results.Diagnosis {
 }
 
 func withoutRights(run *results.Run, s *results.Samples) {
-	run.Nodes, s.ReplicationLag = nil, nil
+	run.Nodes = nil
+	s.ReplicationLag = nil
 	for i := range s.Nodes {
 		s.Nodes[i].Stats = nil
 	}
@@ -106,36 +115,93 @@ func TestFindings(t *testing.T) {
 		change func(*model)
 		want   string
 	}{
-		"healthy":               {func(*model) {}, ""},
-		"noisy machine":         {func(m *model) { m.noise, m.a.stalls, m.b.stalls = 12_000, starved[:8], starved }, ""},
-		"a backlog in the plan": {func(m *model) { m.a.wait, m.a.processing = 9e6, 1000 }, ""},
-		"disk":                  {func(m *model) { m.b.flush, m.b.clockAhead = 60_000, -3e9 }, "disk b"},
-		"all disks":             {func(m *model) { m.a.flush, m.b.flush = 50_000, 60_000 }, "disk cluster"},
-		"disk without rights":   {func(m *model) { m.b.flush, m.finish = 60_000, withoutRights }, "unexplained b"},
-		"slave's link":          {func(m *model) { m.a.replication = 60_000 }, "replication a a/1"},
-		"frozen slave":          {func(m *model) { m.a.replication, m.a.slaveFrozen = 2e6, true }, "slaveDown a a/1"},
-		"network and disk":      {func(m *model) { m.b.network, m.b.flush = 60_000, 30_000 }, "networkDelay b, disk b"},
-		"loss":                  {func(m *model) { m.a.retransmitted, m.a.queue = 40, 30_000 }, "packetLoss a"},
-		"CPU":                   {func(m *model) { m.b.stalls, m.b.flush = starved, 20_000 }, "brokerCPU b"},
-		"CPU for every probe": {func(m *model) {
-			m.b.network, m.b.kernelRoundTrip, m.b.stalls, m.b.flush = 10_000, 50, slices.Repeat([]int64{12_000}, 15), 60_000
+		"healthy": {func(*model) {}, ""},
+		"noisy machine": {func(m *model) {
+			m.noise = 12_000
+			m.a.stalls = starved[:8]
+			m.b.stalls = starved
+		}, ""},
+		"a backlog in the plan": {func(m *model) {
+			m.a.wait = 9e6
+			m.a.processing = 1000
+		}, ""},
+		"disk": {func(m *model) {
+			m.b.flush = 60_000
+			m.b.clockAhead = -3e9
+		}, "disk b"},
+		"all disks": {func(m *model) {
+			m.a.flush = 50_000
+			m.b.flush = 60_000
+		}, "disk cluster"},
+		"disk without rights": {func(m *model) {
+			m.b.flush = 60_000
+			m.finish = withoutRights
+		}, "unexplained b"},
+		"slave's link": {func(m *model) { m.a.replication = 60_000 }, "replication a a/1"},
+		"frozen slave": {func(m *model) {
+			m.a.replication = 2e6
+			m.a.slaveFrozen = true
+		}, "slaveDown a a/1"},
+		"network and disk": {func(m *model) {
+			m.b.network = 60_000
+			m.b.flush = 30_000
+		}, "networkDelay b, disk b"},
+		"loss": {func(m *model) {
+			m.a.retransmitted = 40
+			m.a.queue = 30_000
+		}, "packetLoss a"},
+		"CPU": {func(m *model) {
+			m.b.stalls = starved
+			m.b.flush = 20_000
 		}, "brokerCPU b"},
-		"pauses":                   {func(m *model) { m.b.stalls = []int64{400_000, 200_000, 50_000} }, "pauses b"},
-		"send threads":             {func(m *model) { m.a.queue, m.a.headWait = 150_000, 140 }, "sendThreads a"},
-		"one just above the limit": {func(m *model) { m.noise, m.a.queue, m.b.queue = 30_000, 110_000, 90_000 }, "unexplained cluster"},
-		"a queue on the way":       {func(m *model) { m.a.queue = 150_000 }, "unexplained a"},
-		"generator":                {func(m *model) { m.lateness = 50_000 }, "generator generator"},
+		"CPU for every probe": {func(m *model) {
+			m.b.network = 10_000
+			m.b.kernelRoundTrip = 50
+			m.b.stalls = slices.Repeat([]int64{12_000}, 15)
+			m.b.flush = 60_000
+		}, "brokerCPU b"},
+		"pauses": {func(m *model) { m.b.stalls = []int64{400_000, 200_000, 50_000} }, "pauses b"},
+		"send threads": {func(m *model) {
+			m.a.queue = 150_000
+			m.a.headWait = 140
+		}, "sendThreads a"},
+		"one just above the limit": {func(m *model) {
+			m.noise = 30_000
+			m.a.queue = 110_000
+			m.b.queue = 90_000
+		}, "unexplained cluster"},
+		"a queue on the way": {func(m *model) { m.a.queue = 150_000 }, "unexplained a"},
+		"generator":          {func(m *model) { m.lateness = 50_000 }, "generator generator"},
 		"consumer threads": {func(m *model) {
-			m.a.wait, m.a.processing = 1e6, 25_000
+			m.a.wait = 1e6
+			m.a.processing = 25_000
 			m.b = m.a
 		}, "consumerThreads g"},
-		"slow member":            {func(m *model) { m.b.wait, m.b.processing, m.a.processing = 1e6, 25_000, 2000 }, "slowMember g 1"},
-		"hot queue":              {func(m *model) { m.a.wait, m.a.processing, m.b.processing, m.b.messages = 1e6, 25_000, 25_000, 100 }, "hotQueue t a/0"},
-		"idle members rank last": {func(m *model) { m.group.Members, m.a.flush = 5, 20_000 }, "disk a, idleMembers g"},
-		"at most three": {func(m *model) { m.group.Members, m.a.flush, m.b.queues.Write = 5, 20_000, 6 },
+		"slow member": {func(m *model) {
+			m.b.wait = 1e6
+			m.b.processing = 25_000
+			m.a.processing = 2000
+		}, "slowMember g 1"},
+		"hot queue": {func(m *model) {
+			m.a.wait = 1e6
+			m.a.processing = 25_000
+			m.b.processing = 25_000
+			m.b.messages = 100
+		}, "hotQueue t a/0"},
+		"idle members rank last": {func(m *model) {
+			m.group.Members = 5
+			m.a.flush = 20_000
+		}, "disk a, idleMembers g"},
+		"at most three": {func(m *model) {
+			m.group.Members = 5
+			m.a.flush = 20_000
+			m.b.queues.Write = 6
+		},
 			"unreadableQueues t, disk a, unevenRoute t"},
 		"proxy": {func(m *model) {
-			m.a.queue, m.b.queue, m.finish = 40_000, 40_000, func(run *results.Run, s *results.Samples) {
+			m.a.queue = 40_000
+			m.b.queue = 40_000
+			m.finish = func(run *results.Run, s *results.Samples) {
 				run.Profile.Endpoints = []string{"p"}
 				s.Nodes = append(s.Nodes, results.NodeSample{Name: "p", Role: results.RoleProxy, RoundTrips: []int64{300, 40_000, 80_000}})
 			}
@@ -152,12 +218,15 @@ func TestFindings(t *testing.T) {
 		}, "generator generator"},
 		"a batch is one send": {func(m *model) {
 			m.finish = func(run *results.Run, _ *results.Samples) {
-				run.Profile.Kind, run.Calibration, run.Phases[0].Operations[0].Sends = "go", &results.Calibration{LoopbackPerSec: 210}, 200
+				run.Profile.Kind = "go"
+				run.Calibration = &results.Calibration{LoopbackPerSec: 210}
+				run.Phases[0].Operations[0].Sends = 200
 			}
 		}, ""},
 		"limits of this machine": {func(m *model) {
 			m.finish = func(run *results.Run, _ *results.Samples) {
-				run.Profile.Kind, run.Calibration = "go", &results.Calibration{LoopbackPerSec: 210, AppendBytesSec: 100}
+				run.Profile.Kind = "go"
+				run.Calibration = &results.Calibration{LoopbackPerSec: 210, AppendBytesSec: 100}
 				run.Phases[0].Operations[0].CompletedBytes = 900
 			}
 		}, "generator generator, disk cluster"},
@@ -167,7 +236,8 @@ func TestFindings(t *testing.T) {
 			}
 		}, ""},
 		"no samples": {func(m *model) {
-			m.a.flush, m.finish = 60_000, func(_ *results.Run, s *results.Samples) { *s = results.Samples{} }
+			m.a.flush = 60_000
+			m.finish = func(_ *results.Run, s *results.Samples) { *s = results.Samples{} }
 		}, "unexplained a"},
 	} {
 		var got []string
@@ -183,7 +253,11 @@ func TestFindings(t *testing.T) {
 func TestBreakdown(t *testing.T) {
 	t.Parallel()
 	d := diagnose(t, func(m *model) {
-		m.b.network, m.b.queue, m.b.flush, m.b.processing, m.b.clockAhead = 3000, 7000, 20_000, 900, 5e6
+		m.b.network = 3000
+		m.b.queue = 7000
+		m.b.flush = 20_000
+		m.b.processing = 900
+		m.b.clockAhead = 5e6
 	})
 	for i, want := range []string{
 		"{load a [{[generator] 100} {[network] 200} {[queue store replication] 800}] [{[delivery consumer] 700} {[processing] 0}]}",

@@ -56,7 +56,8 @@ type nodeEvidence struct {
 }
 
 func readEvidence(rec *results.Record) *runEvidence {
-	r, byName := &runEvidence{Run: &rec.Run, fastestStore: map[string]int64{}}, map[string]*phaseEvidence{}
+	r := &runEvidence{Run: &rec.Run, fastestStore: map[string]int64{}}
+	byName := map[string]*phaseEvidence{}
 	for phase, o := range r.Operations {
 		if o.Name == results.OpSend && o.Group == "" && !phase.Warmup && phase.Length() > 0 {
 			byName[phase.Name] = &phaseEvidence{
@@ -80,10 +81,12 @@ func readEvidence(rec *results.Record) *runEvidence {
 // add takes the samples that do not belong to the phase in which they were reported.
 func (r *runEvidence) add(s *results.Samples, phases map[string]*phaseEvidence) {
 	if s.Topology != nil {
-		r.ofTopology, r.topology = append(r.ofTopology, withoutKnown(OfTopology(r.topology, s.Topology), r.ofTopology)...), s.Topology
+		r.ofTopology = append(r.ofTopology, withoutKnown(OfTopology(r.topology, s.Topology), r.ofTopology)...)
+		r.topology = s.Topology
 	}
 	for _, n := range s.Nodes {
-		r.reachesBrokers, r.hasStats = r.reachesBrokers || n.Broker != "" && n.RoundTrips != nil, r.hasStats || n.Stats != nil
+		r.reachesBrokers = r.reachesBrokers || n.Broker != "" && n.RoundTrips != nil
+		r.hasStats = r.hasStats || n.Stats != nil
 	}
 	for _, d := range s.Deliveries {
 		if fastest, ok := r.fastestStore[d.Broker]; d.Stored > 0 && (!ok || d.MinUntilStored < fastest) {

@@ -60,16 +60,17 @@ func checkSpread(t results.TopicRoute, masters []string) []results.Finding {
 		return nil
 	}
 	byQueues := func(a, b string) int { return t.Brokers[a].Write - t.Brokers[b].Write }
-	low, high := slices.MinFunc(masters, byQueues), slices.MaxFunc(masters, byQueues)
+	low := slices.MinFunc(masters, byQueues)
+	high := slices.MaxFunc(masters, byQueues)
 	idle := slices.DeleteFunc(slices.Clone(masters), func(broker string) bool { return t.Brokers[broker].Write > 0 })
-	what, evidence := i18n.Sprintf("%d of %d brokers get none of its load", len(idle), len(masters)),
-		i18n.Sprintf("it has no writable queue on %s", results.ListNames(idle))
+	what := i18n.Sprintf("%d of %d brokers get none of its load", len(idle), len(masters))
+	evidence := i18n.Sprintf("it has no writable queue on %s", results.ListNames(idle))
 	switch {
 	case t.Brokers[high].Write < 2*t.Brokers[low].Write:
 		return nil
 	case len(idle) == 0:
-		what, evidence = i18n.Sprintf("its load is spread unevenly"),
-			i18n.Sprintf("it has %d write queues on %s, and %d on %s", t.Brokers[high].Write, high, t.Brokers[low].Write, low)
+		what = i18n.Sprintf("its load is spread unevenly")
+		evidence = i18n.Sprintf("it has %d write queues on %s, and %d on %s", t.Brokers[high].Write, high, t.Brokers[low].Write, low)
 	}
 	return []results.Finding{newFinding(results.CauseUnevenRoute, t.Name, what, evidence,
 		i18n.Sprintf("give it the same queues on all brokers with mqadmin updateTopic -c CLUSTER, and check brokerPermission"))}

@@ -48,7 +48,8 @@ func (r *review) disturbances(g *Generator, invalidating bool) (out []i18n.Messa
 			out = append(out, reason)
 		}
 	}
-	limit, cpu := r.Plan.Limits.LatenessP99, &g.Interference.CPU
+	limit := r.Plan.Limits.LatenessP99
+	cpu := &g.Interference.CPU
 	add(steppedClock(g.ClockStep), true)
 	// With `arrivals: max`, pauses are to be expected. In the other phases they show as lateness.
 	add(gcPauseReason(g.Interference.GC, g.Interference.Span, limit), !slices.ContainsFunc(r.Plan.Phases, saturatesTarget))
@@ -65,7 +66,9 @@ func (r *review) generatorReasons(pick func(*Generator) []i18n.Message) (reasons
 		for _, m := range slices.DeleteFunc(pick(&g), i18n.Message.IsZero) {
 			i := slices.IndexFunc(reasons, func(other i18n.Message) bool { return other.Problem().Code == m.Problem().Code })
 			if i < 0 {
-				i, reasons, names = len(reasons), append(reasons, m), append(names, nil)
+				i = len(reasons)
+				reasons = append(reasons, m)
+				names = append(names, nil)
 			}
 			names[i] = append(names[i], fmt.Sprintf("%d (%s)", g.Index, g.Host))
 		}

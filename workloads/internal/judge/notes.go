@@ -100,7 +100,8 @@ func (r *review) backlogNotes() (out []i18n.Message) {
 
 // notesOnPhase lists caveats on the latencies of a phase.
 func (r *review) notesOnPhase(p *workloads.Phase, ran *results.Phase) (out []i18n.Message) {
-	sends, byCount := sendsOf(ran), p.OpenEnded() && r.Abort.Reason.IsZero()
+	sends := sendsOf(ran)
+	byCount := p.OpenEnded() && r.Abort.Reason.IsZero()
 	if saturatesTarget(*p) {
 		out = append(out, i18n.Coded("phase.max", "phase %s sent as fast as the target acknowledged, so its result is "+
 			"the throughput; its latencies are closed-loop and depend on the number of sends in flight", p.Name))

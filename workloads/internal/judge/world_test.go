@@ -301,7 +301,8 @@ func (w *world) sumSends(keep func(*batch) bool) results.Operation {
 		}
 	}
 	if w.oneWay {
-		o.OneWay, o.Count = o.Count, 0
+		o.OneWay = o.Count
+		o.Count = 0
 	}
 	o.Completed = o.Count
 	o.Latency = results.Latency{Count: o.Count, Failed: o.Failures()}
@@ -366,7 +367,8 @@ func (w *world) recordDeliveries() {
 		for _, g := range l.Groups {
 			due, missing := acked, int64(0)
 			if i == 0 {
-				due, missing = acked+w.backlog-g.Skipped, g.Lost+g.Left
+				due = acked + w.backlog - g.Skipped
+				missing = g.Lost + g.Left
 			}
 			if len(l.Groups) > 1 {
 				p.Operations = append(p.Operations, w.deliveries(g.Name, "", due, missing)...)

@@ -64,11 +64,15 @@ func (v *subscription) release(e *receipt) {
 func (l *Ledger) Backlog(group int, now time.Time) (due, received int64) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
-	l.forEachSubscription(group, func(v *subscription) { due, received = due+v.outstanding-v.excused.Len(), received+v.received })
+	l.forEachSubscription(group, func(v *subscription) {
+		due = due + v.outstanding - v.excused.Len()
+		received = received + v.received
+	})
 	for _, i := range l.byGroup[group] {
 		due -= l.subscribers[i].heldBack.countFrom(now.UnixMilli() / dueStepMillis)
 		if v := l.subscribers[i]; l.consumesOnly() {
-			due, received = due+v.countUnread(), received+v.consumption.received
+			due = due + v.countUnread()
+			received = received + v.consumption.received
 		}
 	}
 	return max(0, due), received

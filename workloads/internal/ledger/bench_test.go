@@ -160,7 +160,8 @@ func BenchmarkLedgerParallel(b *testing.B) {
 func BenchmarkImport(b *testing.B) {
 	for _, c := range []struct{ generators, rate int }{{4, 200_000}, {200, 200_000}, {200, 10_000_000}} {
 		b.Run(fmt.Sprintf("generators=%d,rate=%d", c.generators, c.rate), func(b *testing.B) {
-			f, n := newBusyFleet(b, c.generators), c.rate/c.generators/10
+			f := newBusyFleet(b, c.generators)
+			n := c.rate / c.generators / 10
 			f.importAll(f.interval(n)) // so that the sample is chosen
 			f.importAll(f.interval(n))
 			var cpu time.Duration
@@ -195,7 +196,8 @@ func BenchmarkImport(b *testing.B) {
 // over eight queues, with one in 10,000 missing: run it with -benchtime 100000000x.
 func BenchmarkLedgerMemory(b *testing.B) {
 	b.ReportAllocs()
-	l, before := oneLedger("*"), heapInUse()
+	l := oneLedger("*")
+	before := heapInUse()
 	s := newStreams(l, 0, 8)
 	rnd := rand.New(rand.NewPCG(3, 4))
 	s.missing = func(int64) bool { return rnd.Uint64N(10_000) == 0 }

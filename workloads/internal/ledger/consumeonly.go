@@ -54,9 +54,13 @@ func (j *Journal) recordDeliveryOfOthers(v *subscriber, r *driver.Received, id *
 	if err == nil || errors.Is(err, payload.ErrCorrupt) {
 		due := id.Intended
 		if id.Due != 0 {
-			due, e.flags = id.Due*int64(time.Millisecond), e.flags|isDelayed
+			due = id.Due * int64(time.Millisecond)
+			e.flags = e.flags | isDelayed
 		}
-		e.sequence, e.key, e.latencyMicros, e.flags = id.Sequence, senderKey(id), time.Duration(at-due).Microseconds(), e.flags|hasKey
+		e.sequence = id.Sequence
+		e.key = senderKey(id)
+		e.latencyMicros = time.Duration(at - due).Microseconds()
+		e.flags = e.flags | hasKey
 	}
 	s := j.lockStripe(int(e.producer))
 	s.receipts = append(s.receipts, e)
@@ -66,12 +70,14 @@ func (j *Journal) recordDeliveryOfOthers(v *subscriber, r *driver.Received, id *
 // recordConsumed applies a receipt of a run without producers. q may be nil. Such a run has a single stripe, so only one
 // worker calls recordConsumed.
 func (w *worker) recordConsumed(q *queueState, e *receipt) {
-	v, offset := w.subscribers[e.subscriber], e.place.Offset
+	v := w.subscribers[e.subscriber]
+	offset := e.place.Offset
 	before := q != nil && offset >= 0 && !q.received.Add(offset)
 	if q != nil && !before {
 		q.recordFirst(offset)
 	}
-	from, first := v.consumption.senderOf(e), !before
+	from := v.consumption.senderOf(e)
+	first := !before
 	if from != nil {
 		first = from.add(q, e.sequence)
 	}
@@ -81,7 +87,8 @@ func (w *worker) recordConsumed(q *queueState, e *receipt) {
 	}
 	switch c := &v.consumption; {
 	case first:
-		c.received, c.identified = c.received+1, c.identified+boolToInt(from != nil)
+		c.received = c.received + 1
+		c.identified = c.identified + boolToInt(from != nil)
 		c.unproven = c.unproven || e.flags.has(isDelayed)
 		w.first = FirstDelivery{
 			Group: v.group, Worker: w.first.Worker, Broker: w.brokers[e.place.Broker], At: e.at, Bytes: int(e.bytes),
@@ -125,7 +132,8 @@ func (s *sender) add(q *queueState, sequence int64) (first bool) {
 			r = &sequenceRange{sequence, sequence}
 			s.byQueue[q] = r
 		}
-		r.lowest, r.highest = min(r.lowest, sequence), max(r.highest, sequence)
+		r.lowest = min(r.lowest, sequence)
+		r.highest = max(r.highest, sequence)
 	}
 	return s.seen.Add(sequence)
 }
@@ -133,12 +141,15 @@ func (s *sender) add(q *queueState, sequence int64) (first bool) {
 // countGaps returns how many sequence numbers are missing in the range that all of the sender's queues have covered. Below
 // that range the group may have consumed messages before the run. Above the range, messages may still be waiting.
 func (s *sender) countGaps(consumedAll bool) (missing int64) {
-	from, to, highest := int64(0), int64(math.MaxInt64), int64(0)
+	from := int64(0)
+	to := int64(math.MaxInt64)
+	highest := int64(0)
 	for q, r := range s.byQueue {
 		if !q.received.Has(0) {
 			from = max(from, r.lowest)
 		}
-		to, highest = min(to, r.highest), max(highest, r.highest)
+		to = min(to, r.highest)
+		highest = max(highest, r.highest)
 	}
 	if consumedAll || len(s.byQueue) == 0 {
 		to = highest
@@ -167,9 +178,12 @@ func (v *subscriber) countGaps() {
 // addConsumption adds a subscriber of a run without producers to the result.
 func (f *summarizer) addConsumption(sub int, c *consumption) {
 	g := &f.out.Groups[f.group[sub]]
-	g.Expected, g.Received, g.Duplicated = -1, g.Received+c.received, g.Duplicated+c.duplicated
+	g.Expected = -1
+	g.Received = g.Received + c.received
+	g.Duplicated = g.Duplicated + c.duplicated
 	g.ConsumerOrder.Add(&results.ConsumerOrder{Gaps: ifChecked(max(0, c.gaps), c.gaps >= 0)})
-	f.out.ConsumesOnly, f.out.Identified = true, f.out.Identified+c.identified
+	f.out.ConsumesOnly = true
+	f.out.Identified = f.out.Identified + c.identified
 }
 
 // SetPositions tells the ledger of a run without producers where a group's queues end, and what the group has committed.
@@ -179,7 +193,8 @@ func (l *Ledger) SetPositions(group int, positions map[driver.Queue]driver.Posit
 	for _, sub := range l.byGroup[group] {
 		for id, p := range positions {
 			if q := l.queueOf(l.subscribers[sub], internBroker(&l.brokers, id.Broker), id.ID, false); q != nil {
-				q.uncommittedFrom, q.storedUntil = max(q.uncommittedFrom, p.Max-p.Lag()), p.Max
+				q.uncommittedFrom = max(q.uncommittedFrom, p.Max-p.Lag())
+				q.storedUntil = p.Max
 			}
 		}
 	}

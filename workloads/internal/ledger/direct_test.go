@@ -19,8 +19,10 @@ type direct struct {
 
 func newDirect(c Config) *direct {
 	d := new(direct)
-	c.Generators, c.OnReplay = 1, func(int, int64) { d.replays++ }
-	d.Ledger, d.Journal = New(c), NewJournal(c)
+	c.Generators = 1
+	c.OnReplay = func(int, int64) { d.replays++ }
+	d.Ledger = New(c)
+	d.Journal = NewJournal(c)
 	d.sync(nil)
 	return d
 }
@@ -60,7 +62,10 @@ func (d *direct) countsOf(v *subscription) (n [Duplicated + 1]int64) {
 	d.callMu.Lock()
 	defer d.callMu.Unlock()
 	if v != nil {
-		n[First], n[Retried], n[Replayed], n[Duplicated] = v.received, v.retried, d.replays, v.duplicated
+		n[First] = v.received
+		n[Retried] = v.retried
+		n[Replayed] = d.replays
+		n[Duplicated] = v.duplicated
 		for _, q := range v.subscriber.queues {
 			n[Redelivered] += q.redelivered
 		}

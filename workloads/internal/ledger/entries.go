@@ -49,7 +49,9 @@ func (e *Entries) reuse(home chan []stripe) {
 func (e *Entries) recycle() {
 	for i := range e.stripes {
 		s := &e.stripes[i]
-		s.sends, s.results, s.receipts = s.sends[:0], s.results[:0], s.receipts[:0]
+		s.sends = s.sends[:0]
+		s.results = s.results[:0]
+		s.receipts = s.receipts[:0]
 	}
 	select {
 	case e.home <- e.stripes:
@@ -172,7 +174,8 @@ func (e *Entries) code(c coder) {
 	codeBool(c, &e.final)
 	e.sample = sample(c.relative(int64(e.sample), 0))
 	codeList(c, &e.newBrokers, c.text)
-	lastSend, lastReceipt := new(sendEntry), &receipt{at: e.at}
+	lastSend := new(sendEntry)
+	lastReceipt := &receipt{at: e.at}
 	for i := range codeLength(c, &e.stripes) {
 		s := &e.stripes[i]
 		for _, list := range []*[]sendEntry{&s.sends, &s.results} {
@@ -218,8 +221,12 @@ func (e *sendEntry) code(c coder, last *sendEntry) {
 		e.kind, e.phase = sendKind(c.relative(int64(e.kind), 0)), uint8(c.relative(int64(e.phase), 0))
 		e.count, e.subscriber = int32(c.relative(int64(e.count), 0)), int32(c.relative(int64(e.subscriber), 0))
 	} else {
-		e.kind, e.count, e.subscriber = last.kind, last.count, last.subscriber
-		e.dueStep, e.delayed, e.phase = last.dueStep, last.delayed, last.phase
+		e.kind = last.kind
+		e.count = last.count
+		e.subscriber = last.subscriber
+		e.dueStep = last.dueStep
+		e.delayed = last.delayed
+		e.phase = last.phase
 	}
 	e.sequence = c.relative(e.sequence, last.sequence)
 	if e.kind == kindAcked {
@@ -237,7 +244,11 @@ func (e *receipt) code(c coder, last *receipt) {
 		e.subscriber, e.bytes = int32(c.relative(int64(e.subscriber), 0)), int32(c.relative(int64(e.bytes), int64(last.bytes)))
 		e.phase, e.priority = uint8(c.relative(int64(e.phase), 0)), uint8(c.relative(int64(e.priority), 0))
 	} else {
-		e.flags, e.subscriber, e.bytes, e.phase, e.priority = last.flags, last.subscriber, last.bytes, last.phase, last.priority
+		e.flags = last.flags
+		e.subscriber = last.subscriber
+		e.bytes = last.bytes
+		e.phase = last.phase
+		e.priority = last.priority
 	}
 	e.sequence = c.relative(e.sequence, last.sequence)
 	e.at = c.relative(e.at, last.at)

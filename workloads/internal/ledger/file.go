@@ -104,7 +104,8 @@ func codeSets(c coder, all ...*SequenceSet) {
 
 // code visits the state.
 func (s *state) code(c coder) {
-	run, saved := int64(s.run), s.savedAt.UnixNano()
+	run := int64(s.run)
+	saved := s.savedAt.UnixNano()
 	codeInts(c, &run, &saved)
 	if s.run != uint64(run) { // Save must not write s.run, which is read without a lock
 		s.run = uint64(run)
@@ -201,21 +202,25 @@ func (p *locationTable) code(c coder) {
 const maxBrokerIndex = 1 << 20
 
 func codeViolation(c coder, v *results.Violation) {
-	producer, queue := int64(v.Producer), int64(v.Queue)
+	producer := int64(v.Producer)
+	queue := int64(v.Queue)
 	c.text(&v.Kind)
 	c.text(&v.Group)
 	c.text(&v.Broker)
 	codeInts(c, &producer, &v.Sequence, &queue, &v.Offset)
 	codeBool(c, &v.Retry)
-	v.Producer, v.Queue = int(producer), int(queue)
+	v.Producer = int(producer)
+	v.Queue = int(queue)
 	codeObservation(c, &v.Earlier)
 }
 
 func codeObservation(c coder, o *results.Observation) {
-	producer, queue := int64(o.Producer), int64(o.Queue)
+	producer := int64(o.Producer)
+	queue := int64(o.Queue)
 	c.text(&o.Broker)
 	codeInts(c, &producer, &o.Sequence, &queue, &o.Offset)
-	o.Producer, o.Queue = int(producer), int(queue)
+	o.Producer = int(producer)
+	o.Queue = int(queue)
 }
 
 // Save atomically replaces the file at path and stamps it with now. Imports may continue meanwhile, but only one Save
@@ -270,7 +275,8 @@ func decodeState(b []byte) (*state, error) {
 	case crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]):
 		return nil, i18n.Errorf("%w: its checksum does not match", errBadFile)
 	}
-	s, r := new(state), &reader{b: b[len(fileMagic):end]}
+	s := new(state)
+	r := &reader{b: b[len(fileMagic):end]}
 	s.code(r)
 	if r.err == nil && len(r.b) > 0 {
 		r.fail(i18n.Errorf("trailing data follows the ledger"))
@@ -324,7 +330,8 @@ func (w *setWriter) piece(p *piece) {
 		return
 	}
 	w.runs.flush()
-	w.runs.from, w.runs.to = 0, 0
+	w.runs.from = 0
+	w.runs.to = 0
 	w.head(base, 1)
 	for _, word := range words {
 		w.out = binary.LittleEndian.AppendUint64(w.out, word)
@@ -344,7 +351,8 @@ func countRuns(words *pageWords) (n int) {
 
 func (w *setWriter) writeRun(from, to int64) bool {
 	w.head(from, 0)
-	w.out, w.end = binary.AppendUvarint(w.out, uint64(to-from)), to
+	w.out = binary.AppendUvarint(w.out, uint64(to-from))
+	w.end = to
 	return true
 }
 
@@ -407,7 +415,8 @@ func (c *reader) length(int) int {
 
 func (c *reader) text(s *string) {
 	n := c.length(0)
-	*s, c.b = string(c.b[:n]), c.b[n:]
+	*s = string(c.b[:n])
+	c.b = c.b[n:]
 }
 
 func (c *reader) set(s *SequenceSet) {

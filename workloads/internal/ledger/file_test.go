@@ -49,7 +49,8 @@ func sampleState() *state {
 
 func TestLedgerFile(t *testing.T) {
 	t.Parallel()
-	dir, now := t.TempDir(), time.Unix(1_700_000_000, 5).UTC()
+	dir := t.TempDir()
+	now := time.Unix(1_700_000_000, 5).UTC()
 	s := &Ledger{state: *sampleState()}
 	if err := s.Save(filepath.Join(dir, results.LedgerFile), now); err != nil {
 		t.Fatal(err)
@@ -58,7 +59,8 @@ func TestLedgerFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w, again := &writer{}, &writer{}
+	w := &writer{}
+	again := &writer{}
 	s.code(w)
 	got.code(again)
 	if string(w.b) != string(again.b) || got.savedAt != now || got.run != s.run {
@@ -125,7 +127,8 @@ func FuzzReadLedger(f *testing.F) {
 		if err != nil {
 			return
 		}
-		first, second := &writer{}, &writer{}
+		first := &writer{}
+		second := &writer{}
 		s.code(first)
 		again, err := decodeState(encodedLedger(first.b))
 		if err != nil {

@@ -95,7 +95,9 @@ func (l *Ledger) Abandon(generator int) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 	if g := &l.generators[generator]; g.reportedUntil != never {
-		g.reportedUntil, g.abandoned, l.abandoned = never, true, true
+		g.reportedUntil = never
+		g.abandoned = true
+		l.abandoned = true
 		l.applyRound(false)
 	}
 }
@@ -205,7 +207,10 @@ type timedReceipt struct {
 
 func (w *worker) importStripes() {
 	for i := int(w.nextStripe.Add(1) - 1); i < len(w.held); i = int(w.nextStripe.Add(1) - 1) {
-		w.order, w.stillHeld, w.marks, w.needsSort = w.order[:0], w.stillHeld[:0], w.marks[:0], false
+		w.order = w.order[:0]
+		w.stillHeld = w.stillHeld[:0]
+		w.marks = w.marks[:0]
+		w.needsSort = false
 		for k := range w.held[i] {
 			w.addReceipt(&w.held[i][k])
 		}
@@ -272,7 +277,8 @@ func (w *worker) addReceipt(e *receipt) {
 	if v.marksIndex >= len(w.marks) || w.marks[v.marksIndex].of != v {
 		v.marksIndex, w.marks = len(w.marks), append(w.marks, sequenceMarks{of: v})
 	}
-	word, bit := &w.marks[v.marksIndex].words[uint8(e.sequence>>6)], uint64(1)<<(e.sequence&63)
+	word := &w.marks[v.marksIndex].words[uint8(e.sequence>>6)]
+	bit := uint64(1) << (e.sequence & 63)
 	w.needsSort = *word&bit != 0 || v.order != nil
 	*word |= bit
 }
@@ -281,12 +287,15 @@ func (w *worker) addReceipt(e *receipt) {
 // would take longer than the rest of the import.
 func (w *worker) sortReceipts() {
 	const digitBits, digits = 9, 1 << 9 // three digits cover a round of 100 ms
-	first, last, sorted := int64(math.MaxInt64), int64(math.MinInt64), true
+	first := int64(math.MaxInt64)
+	last := int64(math.MinInt64)
+	sorted := true
 	for _, r := range w.order {
 		first, last, sorted = min(first, r.at), max(last, r.at), sorted && r.at >= last
 	}
 	for shift := uint(0); !sorted && uint64(last-first)>>shift > 0; shift += digitBits {
-		from, to := w.order, slices.Grow(w.spare[:0], len(w.order))[:len(w.order)]
+		from := w.order
+		to := slices.Grow(w.spare[:0], len(w.order))[:len(w.order)]
 		var next [digits + 1]int32
 		for _, r := range from {
 			next[uint64(r.at-first)>>shift%digits+1]++
@@ -299,7 +308,8 @@ func (w *worker) sortReceipts() {
 			to[next[d]] = r
 			next[d]++
 		}
-		w.order, w.spare = to, from
+		w.order = to
+		w.spare = from
 	}
 }
 

@@ -183,7 +183,8 @@ func (f *shardedRun) send() {
 	if m.Sequence%phaseLength > phaseLength-5 { // keeps a batch within one phase
 		m.Sequence += 5
 	}
-	m.Phase, f.next[p] = int(m.Sequence/phaseLength), m.Sequence+n
+	m.Phase = int(m.Sequence / phaseLength)
+	f.next[p] = m.Sequence + n
 	stored := f.rnd.IntN(2) == 0
 	switch f.rnd.IntN(20) {
 	case 0:
@@ -260,7 +261,10 @@ func (f *shardedRun) deliver(sub, q int, r *driver.Received) {
 		f.get(sub, q, r)
 		f.both(f.shardOf(sub, q), func(l *direct) { l.RecordHandlerFailure(sub, id) })
 		again := *r
-		again.Retry, again.Attempt, again.Queue, again.Offset = true, 1, 0, f.retry
+		again.Retry = true
+		again.Attempt = 1
+		again.Queue = 0
+		again.Offset = f.retry
 		f.retry++
 		switch f.rnd.IntN(3) {
 		case 0:
@@ -374,7 +378,8 @@ func TestImportedJournalsAreOneLedger(t *testing.T) {
 				t.Fatalf("not everything went wrong: %+v", want)
 			}
 		}
-		want.Violations, got.Violations = nil, nil
+		want.Violations = nil
+		got.Violations = nil
 		if d := cmp.Diff(want, got) + cmp.Diff(f.expectedOfAll, f.expected); d != "" {
 			t.Errorf("seed %d: (-one +distributed):\n%s", seed, d)
 		}
@@ -421,7 +426,8 @@ func TestAbandonedGeneratorLosesNothing(t *testing.T) {
 func TestOrderInJournals(t *testing.T) {
 	t.Parallel()
 	f := twoGenerators(t)
-	a, b := offsetHistory{f.generators[0], 0}, offsetHistory{f.generators[1], 0}
+	a := offsetHistory{f.generators[0], 0}
+	b := offsetHistory{f.generators[1], 0}
 	a.ackAll(6)
 	b.receiveAll(0)
 	a.fetch(1, driver.Fetch{Previous: -1})
@@ -510,7 +516,8 @@ func TestKeyOrderAcrossGenerators(t *testing.T) {
 	for apart, want := range map[time.Duration]int64{time.Millisecond / 2: 0, 2 * time.Millisecond: 1} {
 		f := twoGenerators(t)
 		f.coordinator.Ledger.config.ClockUncertainty = time.Millisecond
-		a, b := offsetHistory{f.generators[0], 0}, offsetHistory{f.generators[1], 0}
+		a := offsetHistory{f.generators[0], 0}
+		b := offsetHistory{f.generators[1], 0}
 		a.ackAll(3)
 		b.receive(2, driver.Received{Key: "k", Offset: 2})
 		f.now = f.now.Add(apart)
@@ -526,7 +533,8 @@ func TestKeyOrderAcrossGenerators(t *testing.T) {
 // Received messages of a dead generator are expected once, whether or not it had reported their sends.
 func TestDeliveriesFromDeadSender(t *testing.T) {
 	t.Parallel()
-	f, expected := twoGenerators(t), 0
+	f := twoGenerators(t)
+	expected := 0
 	f.coordinator.Ledger.config.OnExpected = func(int, int, bool) { expected++ }
 	offsetHistory{f.generators[1], 1}.send(0)
 	offsetHistory{f.generators[0], 1}.receiveAll(0, 1)
@@ -578,7 +586,9 @@ func (f *busyFleet) interval(n int) (journals [][]byte) {
 	for i := range (f.queues + 31) / 32 {
 		brokers = append(brokers, fmt.Sprint("broker-", i))
 	}
-	m, result, r := new(driver.Message), new(driver.Result), new(driver.Received)
+	m := new(driver.Message)
+	result := new(driver.Result)
+	r := new(driver.Received)
 	for p, l := range f.generators {
 		for seq := f.next; seq < f.next+int64(n); seq++ {
 			q := (seq + int64(p)*7) % f.queues
@@ -590,7 +600,8 @@ func (f *busyFleet) interval(n int) (journals [][]byte) {
 			if f.skip == nil || !f.skip(p, seq) {
 				*r = driver.Received{Broker: result.Broker, Queue: result.Queue, Offset: result.Offset}
 				r.Fetch = driver.Fetch{Known: true, Previous: r.Offset - 1}
-				j, sent := f.generators[q/4].Journal, f.now.UnixNano()+(seq-f.next)*9e7/int64(n)
+				j := f.generators[q/4].Journal
+				sent := f.now.UnixNano() + (seq-f.next)*9e7/int64(n)
 				j.addDelivery(j.subscribers[0], r, &payload.Identity{Run: 1, Producer: p, Sequence: seq, Intended: sent}, 0, sent+seq*7919_000%5e6)
 			}
 		}

@@ -53,7 +53,8 @@ type exclusion struct {
 func NewJournal(c Config) *Journal {
 	j := &Journal{config: c, producers: make([]journalProducer, len(c.Producers))}
 	j.subscribers, j.byGroup = newSubscribers(c.Groups)
-	j.stripes, j.recycled = make([]journalStripe, stripesFor(&c)), make(chan []stripe, 1)
+	j.stripes = make([]journalStripe, stripesFor(&c))
+	j.recycled = make(chan []stripe, 1)
 	j.brokers.Store(new([]string))
 	for i := range j.stripes {
 		j.stripes[i].excluded = map[exclusion]bool{}
@@ -103,7 +104,10 @@ func (j *Journal) RecordSend(m *driver.Message) {
 			if v.wants(m, i) {
 				continue
 			}
-			e.kind, e.subscriber, e.sequence, e.count = kindFiltered, int32(v.index), m.Sequence+int64(i), 1
+			e.kind = kindFiltered
+			e.subscriber = int32(v.index)
+			e.sequence = m.Sequence + int64(i)
+			e.count = 1
 			s.sends = appendMerged(s.sends, &e)
 			if v.match != nil {
 				s.excluded[exclusion{m.Producer, v.index, e.sequence}] = true
@@ -167,13 +171,16 @@ func (s *journalStripe) takeExclusion(v *subscriber, m *driver.Message, i int) b
 // own is always true.
 func (j *Journal) RecordDelivery(sub int, r *driver.Received, at int64) (id payload.Identity, own bool) {
 	id, err := payload.IdentityOf(r)
-	v, named, flags := j.subscribers[sub], &id, isForeign
+	v := j.subscribers[sub]
+	named := &id
+	flags := isForeign
 	switch {
 	case len(j.producers) == 0:
 		j.recordDeliveryOfOthers(v, r, &id, err, at)
 		return id, true
 	case j.isDamaged(r, err):
-		named, flags = &noIdentity, isForeign|isCorrupt
+		named = &noIdentity
+		flags = isForeign | isCorrupt
 	case errors.Is(err, payload.ErrNoIdentity) || id.Run != j.config.Run || id.Producer >= len(j.producers):
 		named = &noIdentity
 	default:
@@ -217,12 +224,16 @@ func (j *Journal) addDelivery(v *subscriber, r *driver.Received, id *payload.Ide
 	if f := &r.Fetch; f.Known && (f.Gap > 0 && v.contiguous || r.Offset <= f.Previous) {
 		flags |= fetchIrregular | fetchMoved.when(f.Moved)
 	}
-	due, key, broker := id.Intended, uint64(0), j.brokerIndex(r.Broker)
+	due := id.Intended
+	key := uint64(0)
+	broker := j.brokerIndex(r.Broker)
 	if id.Due != 0 {
-		due, flags = id.Due*int64(time.Millisecond), flags|isDelayed
+		due = id.Due * int64(time.Millisecond)
+		flags = flags | isDelayed
 	}
 	if j.config.Ordered && r.Key != "" {
-		key, flags = payload.KeyHash(r.Key), flags|hasKey
+		key = payload.KeyHash(r.Key)
+		flags = flags | hasKey
 	}
 	s := j.lockStripe(id.Producer)
 	s.receipts = append(s.receipts, receipt{
@@ -278,7 +289,8 @@ func (j *Journal) Take(now int64, final bool) *Entries {
 		s.Unlock()
 	}
 	out.newBrokers = (*j.brokers.Load())[j.brokersTaken:]
-	j.brokersTaken, j.takenAt = j.brokersTaken+len(out.newBrokers), now
+	j.brokersTaken = j.brokersTaken + len(out.newBrokers)
+	j.takenAt = now
 	return out
 }
 

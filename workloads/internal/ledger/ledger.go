@@ -148,14 +148,18 @@ type Ledger struct {
 // New returns an empty ledger.
 func New(c Config) *Ledger {
 	l := &Ledger{config: c, state: state{run: c.Run, onSkipped: c.OnSkipped}, topics: map[string]*topicRings{}, ringShift: ringShift(c.Queues)}
-	l.generators, l.round = make([]generatorState, c.Generators), make([]*Entries, c.Generators)
-	l.held, l.workers = make([][]receipt, stripesFor(&c)), make([]worker, stripesFor(&c))
+	l.generators = make([]generatorState, c.Generators)
+	l.round = make([]*Entries, c.Generators)
+	l.held = make([][]receipt, stripesFor(&c))
+	l.workers = make([]worker, stripesFor(&c))
 	for i := range l.workers {
-		l.workers[i].Ledger, l.workers[i].first.Worker = l, i
+		l.workers[i].Ledger = l
+		l.workers[i].first.Worker = i
 	}
 	l.subscribers, l.byGroup = newSubscribers(c.Groups)
 	for i := 0; len(c.Producers) == 0 && i < len(l.subscribers); i++ {
-		l.subscribers[i].contiguous, l.subscribers[i].consumption = false, consumption{gaps: -1, senders: map[int64]*sender{}}
+		l.subscribers[i].contiguous = false
+		l.subscribers[i].consumption = consumption{gaps: -1, senders: map[int64]*sender{}}
 	}
 	for i := range c.Producers {
 		l.addAccount(&c.Producers[i])
@@ -181,7 +185,8 @@ func newSubscribers(groups []Group) (all []*subscriber, byGroup [][]int) {
 			}
 			v.contiguous = g.SQL == "" && v.filter == nil && g.InvisibleTime == 0 && !g.MaySkip
 			v.name = v.displayName()
-			all, byGroup[i] = append(all, v), append(byGroup[i], v.index)
+			all = append(all, v)
+			byGroup[i] = append(byGroup[i], v.index)
 		}
 	}
 	return all, byGroup
@@ -239,7 +244,9 @@ func (l *Ledger) MarkShared(group int) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 	v := l.subscribers[l.byGroup[group][0]]
-	v.member, v.contiguous, v.consumption.unproven = popMember, false, true
+	v.member = popMember
+	v.contiguous = false
+	v.consumption.unproven = true
 }
 
 // MarkAway records that the plan kept a group from consuming when the run ended. The messages that the group has not
@@ -259,7 +266,8 @@ func (v *subscriber) hasFilter() bool { return v.filter != nil || v.match != nil
 func (v *subscriber) wants(m *driver.Message, i int) bool {
 	tag, properties := m.Tag, m.Properties
 	if len(m.Batch) > 0 {
-		tag, properties = m.Batch[i].Tag, m.Batch[i].Properties
+		tag = m.Batch[i].Tag
+		properties = m.Batch[i].Properties
 	}
 	if v.match != nil {
 		return v.match(tag, properties)

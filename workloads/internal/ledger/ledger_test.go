@@ -190,7 +190,8 @@ func TestLedgerOfBatches(t *testing.T) {
 func TestOutcomesAreKeptApart(t *testing.T) {
 	t.Parallel()
 	for _, early := range []bool{false, true} {
-		l, promised := oneLedger("*", "*"), int64(0)
+		l := oneLedger("*", "*")
+		promised := int64(0)
 		l.Ledger.config.OnExpected = func(int, int, bool) { promised++ }
 		l.Journal.config = l.Ledger.config
 		messages := []*driver.Message{{Sequence: 0}, {Sequence: 1}, {Sequence: 2, Transaction: driver.TxRollback}, {Sequence: 3, Transaction: driver.TxCommit},
@@ -223,7 +224,9 @@ func TestOutcomesAreKeptApart(t *testing.T) {
 		if len(got.Violations) == 0 || promised != got.Received {
 			t.Errorf("early %v: %d are named; %d were to be received, and %d were", early, len(got.Violations), promised, got.Received)
 		}
-		got.Violations, got.Groups, got.Consistency = nil, nil, results.Consistency{}
+		got.Violations = nil
+		got.Groups = nil
+		got.Consistency = results.Consistency{}
 		want := results.Ledger{Sent: 6, Acked: 2, Failed: 1, Unknown: 1, RolledBack: 2, FailedReceived: 1, UnknownReceived: 1, Visible: 1, Received: 10}
 		if d := cmp.Diff(want, got); d != "" {
 			t.Errorf("early %v: (-want +got):\n%s", early, d)
@@ -370,7 +373,10 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 	watching.Wait()
 	got := l.finish(consumedAll)
 	want := results.Ledger{Sent: producers * each, Acked: producers * each, Received: 2 * producers * each, Retried: 2 * producers * each / 100, Violations: []results.Violation{}}
-	want.OffsetMismatches, want.OffsetConflicts, want.SkippedOffsets, want.OffsetsCompared = new(int64), new(int64), new(int64), want.Received
+	want.OffsetMismatches = new(int64)
+	want.OffsetConflicts = new(int64)
+	want.SkippedOffsets = new(int64)
+	want.OffsetsCompared = want.Received
 	got.Groups = nil
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
@@ -413,7 +419,8 @@ func TestFindsPlantedAnomalies(t *testing.T) {
 	if len(got.Violations) != 5 {
 		t.Errorf("named are %+v", got.Violations)
 	}
-	got.Violations, got.Groups = nil, nil
+	got.Violations = nil
+	got.Groups = nil
 	want := results.Ledger{Sent: 7, Acked: 4, Failed: 1, Unknown: 2, Received: 4, Lost: 1, Duplicated: 1, OutOfOrder: 1, Corrupt: 1, Foreign: 1, UnknownReceived: 1}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("ledger (-want +got):\n%s", diff)

@@ -72,7 +72,8 @@ func (r *offsetRing) observe(offset int64, message uint64) (other uint64) {
 	if lap >= laps || message > maxMessage {
 		return 0
 	}
-	slot, word := &r.slots[int(offset)&(len(r.slots)-1)], lap<<messageBits|message
+	slot := &r.slots[int(offset)&(len(r.slots)-1)]
+	word := lap<<messageBits | message
 	for {
 		old := slot.Load()
 		switch {
@@ -169,7 +170,8 @@ func (l *Ledger) reportConflict(r *offsetRing, second results.Observation, other
 	if other != 0 {
 		id := l.identityOf(other)
 		v.Earlier = second
-		v.Earlier.Producer, v.Earlier.Sequence = id.Producer, id.Sequence
+		v.Earlier.Producer = id.Producer
+		v.Earlier.Sequence = id.Sequence
 	}
 	l.addViolation(v)
 }
@@ -328,7 +330,8 @@ func (l *Ledger) SetOffsetRanges(group int, ranges map[driver.Queue]driver.Posit
 	defer l.callMu.Unlock()
 	l.forEachQueue(group, func(_ *subscriber, q *queueState) {
 		if p, ok := ranges[driver.Queue{Broker: q.broker, ID: int32(q.id)}]; ok && !q.retry {
-			q.minOffset, q.maxOffset = p.Min, p.Max
+			q.minOffset = p.Min
+			q.maxOffset = p.Max
 		}
 	})
 }

@@ -40,7 +40,8 @@ func (h offsetHistory) ackAll(n int64) {
 }
 
 func (h offsetHistory) receive(seq int64, r driver.Received) {
-	r.Broker, r.Body = "b", make([]byte, payload.IdentitySize)
+	r.Broker = "b"
+	r.Body = make([]byte, payload.IdentitySize)
 	payload.Stamp(r.Body, payload.Identity{Run: 1, Producer: h.producer, Sequence: seq})
 	h.l.RecordDelivery(0, &r)
 }
@@ -81,7 +82,8 @@ func consistencyOf(l *results.Ledger) string {
 // withoutConsistency removes the results of the consistency checks, for tests whose offsets
 // are arbitrary.
 func withoutConsistency(l results.Ledger) results.Ledger {
-	l.Consistency, l.Groups = results.Consistency{}, slices.Clone(l.Groups)
+	l.Consistency = results.Consistency{}
+	l.Groups = slices.Clone(l.Groups)
 	for i := range l.Groups {
 		l.Groups[i].ConsumerOrder = results.ConsumerOrder{}
 	}
@@ -124,7 +126,8 @@ type offsetCase struct {
 func checkOffsetCases(t *testing.T, cases []offsetCase) {
 	t.Helper()
 	for _, c := range cases {
-		c.group.Name, c.group.Topic = "g", "t"
+		c.group.Name = "g"
+		c.group.Topic = "t"
 		l := newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{c.group}, Queues: ringBudget})
 		c.history(offsetHistory{l: l})
 		live := l.finish(func(int) bool { return !c.unfinished })
@@ -263,7 +266,8 @@ func TestRewindForwardOverMessagesWithoutOffset(t *testing.T) {
 func TestConsistencyAcrossGenerators(t *testing.T) {
 	t.Parallel()
 	f := twoGenerators(t)
-	a, b := offsetHistory{f.generators[0], 0}, offsetHistory{f.generators[1], 1}
+	a := offsetHistory{f.generators[0], 0}
+	b := offsetHistory{f.generators[1], 1}
 	a.ackAll(6)
 	a.receiveAll(0, 4)
 	offsetHistory{b.l, 0}.receiveAll(1, 5) // 2 is skipped
@@ -302,11 +306,13 @@ func TestOffsetChecksDoNotAllocate(t *testing.T) {
 	skipMemoryTest(t)
 	l := oneLedger("*")
 	var m driver.Message
-	r, result := driver.Received{Broker: "b", Body: make([]byte, payload.IdentitySize)}, driver.Result{Broker: "b"}
+	r := driver.Received{Broker: "b", Body: make([]byte, payload.IdentitySize)}
+	result := driver.Result{Broker: "b"}
 	hundred := func() {
 		for range 100 {
 			r.Fetch = driver.Fetch{Known: true, Previous: m.Sequence - 1}
-			r.Offset, result.Offset = m.Sequence, m.Sequence
+			r.Offset = m.Sequence
+			result.Offset = m.Sequence
 			l.Journal.RecordSend(&m)
 			payload.Stamp(r.Body, payload.Identity{Run: 1, Sequence: m.Sequence})
 			l.Journal.RecordDelivery(0, &r, m.Sequence^1)

@@ -137,7 +137,9 @@ func (l *Ledger) recordDisappeared(stored []SequenceSet) {
 		for r := range t.rings.all {
 			for offset, message := range r.all {
 				if i, ok := index[message]; ok {
-					examples[i].Broker, examples[i].Queue, examples[i].Offset = r.Broker, int(r.Queue), offset
+					examples[i].Broker = r.Broker
+					examples[i].Queue = int(r.Queue)
+					examples[i].Offset = offset
 				}
 			}
 		}
@@ -175,7 +177,8 @@ func (l *Ledger) Locate(producer int, seq int64) results.Missing {
 	a := l.accounts[producer]
 	m := results.Missing{Producer: producer, Sequence: seq, Offset: -1, Consumed: a.received().Has(seq)}
 	if at, ok := a.locations.Get(seq); ok {
-		m.Broker, m.Offset = l.brokers[at.Broker], at.Offset
+		m.Broker = l.brokers[at.Broker]
+		m.Offset = at.Offset
 		m.TopicIndex, m.Queue = SplitQueueID(int(at.Queue))
 	}
 	return m

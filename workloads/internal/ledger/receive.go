@@ -40,7 +40,8 @@ func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool) *queu
 // receipts may still arrive. If recordDelivery returns false, it must be called again for e after these receipts
 // have arrived.
 func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahead bool) (done bool) {
-	seq, offset := e.sequence, e.place.Offset
+	seq := e.sequence
+	offset := e.place.Offset
 	first := v.seen.Add(seq)
 	if first {
 		w.countFirst(v, e)
@@ -81,10 +82,17 @@ func (w *worker) recordDelivery(v *subscription, q *queueState, e *receipt, ahea
 
 // countFirst counts a first delivery, and reports it to Config.OnFirst.
 func (w *worker) countFirst(v *subscription, e *receipt) {
-	a, seq, d := v.account, e.sequence, &w.first
-	d.Group, d.Phase, d.Broker = v.subscriber.group, int(e.phase), w.brokers[e.place.Broker]
-	d.At, d.Latency, d.Delayed = e.at, time.Duration(e.latencyMicros)*time.Microsecond, e.flags.has(isDelayed)
-	d.Bytes, d.Priority = int(e.bytes), e.priority
+	a := v.account
+	seq := e.sequence
+	d := &w.first
+	d.Group = v.subscriber.group
+	d.Phase = int(e.phase)
+	d.Broker = w.brokers[e.place.Broker]
+	d.At = e.at
+	d.Latency = time.Duration(e.latencyMicros) * time.Microsecond
+	d.Delayed = e.flags.has(isDelayed)
+	d.Bytes = int(e.bytes)
+	d.Priority = e.priority
 	v.received++
 	v.highest = max(v.highest, seq)
 	if a.filtered && seq < maxTracked {
@@ -118,7 +126,8 @@ func (w *worker) countFirst(v *subscription, e *receipt) {
 // explainRepeat counts a repeated delivery by its cause, and reports whether a cause was found. before means that
 // the same offset was delivered before.
 func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, before bool) bool {
-	seq, retry := e.sequence, e.flags.has(isRetry)
+	seq := e.sequence
+	retry := e.flags.has(isRetry)
 	if retry && l.abandoned { // the handler failure may be in entries that never arrived
 		v.recordHandlerFailure(seq)
 	}
@@ -172,11 +181,14 @@ func (l *Ledger) recordForeign(q *queueState, e *receipt) {
 	if q != nil && !q.inOrder(e) {
 		l.checkFetch(q, e, false)
 	}
-	kind, count := results.KindForeign, &l.foreign
+	kind := results.KindForeign
+	count := &l.foreign
 	if e.flags.has(isMisrouted) {
-		kind, count = results.KindMisrouted, &l.misrouted
+		kind = results.KindMisrouted
+		count = &l.misrouted
 	} else if e.flags.has(isCorrupt) {
-		kind, count = results.KindCorrupt, &l.corrupt
+		kind = results.KindCorrupt
+		count = &l.corrupt
 	}
 	l.mu.Lock()
 	*count++
@@ -258,7 +270,8 @@ func (o *keyOrder) check(e *receipt, hasPlace bool, uncertainty time.Duration) b
 // rotate drops the older generation of keys when the young generation is full.
 func (o *keyOrder) rotate() {
 	if o.messagesPerKey == 0 && len(o.young) >= o.limit {
-		o.old, o.young = o.young, map[uint64]lastOfKey{}
+		o.old = o.young
+		o.young = map[uint64]lastOfKey{}
 	}
 }
 

@@ -194,7 +194,8 @@ func (v *subscription) allowRevive(sequence, now int64) bool {
 		return false
 	}
 	if v.allowedUntil != until {
-		v.allowedUntil, v.allowedRedeliveries = until, SequenceSet{}
+		v.allowedUntil = until
+		v.allowedRedeliveries = SequenceSet{}
 	}
 	return v.allowedRedeliveries.Add(sequence)
 }
@@ -393,7 +394,8 @@ func (q *queueState) completeRewind(to int64) {
 		return
 	}
 	r := &q.rewinds[n-1]
-	r.from, r.pending = to, false
+	r.from = to
+	r.pending = false
 	for offset := range eachNumber(copyWithin(&r.replayed, 0, to)) {
 		r.replayed.Remove(offset)
 		q.duplicated += boolToInt(q.takeCause(offset) == causeNone)
@@ -419,7 +421,8 @@ func (q *queueState) resetPosition(to, now int64) {
 	if n := len(q.rewinds); n > 0 {
 		q.resetBy = q.rewinds[n-1].event
 	}
-	q.checkpoints[0], q.checkpointCount = checkpoint{now - int64(commitDelay), q.position}, 1
+	q.checkpoints[0] = checkpoint{now - int64(commitDelay), q.position}
+	q.checkpointCount = 1
 }
 
 // ReplayProgress returns how many messages the group's last rewind should replay, and how many it has replayed.

@@ -20,7 +20,8 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, g Group) *fixture {
-	g.Name, g.Topic = "g", "t"
+	g.Name = "g"
+	g.Topic = "t"
 	return &fixture{t, newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{g}}), time.Unix(1_000_000, 0)}
 }
 
@@ -62,7 +63,9 @@ func (s *fixture) get(from, to int64, want delivery) {
 func (s *fixture) retry(seq, offset int64, want delivery) {
 	s.t.Helper()
 	_, r := s.at(seq)
-	r.Retry, r.Attempt, r.Offset = true, 1, offset
+	r.Retry = true
+	r.Attempt = 1
+	r.Offset = offset
 	if _, d := s.l.RecordDelivery(0, r); d != want {
 		s.t.Errorf("retry of message %d is %d, want %d", seq, d, want)
 	}

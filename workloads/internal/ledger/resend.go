@@ -37,7 +37,8 @@ func (m multiset) common(o multiset) (n int64) {
 // recordCopy records that the subscriber received a message again from a new offset, and reports whether a resend
 // explains the copy.
 func (v *subscription) recordCopy(seq int64) bool {
-	a, i := v.account, v.copies.add(seq)
+	a := v.account
+	i := v.copies.add(seq)
 	return i < len(a.resent) && a.resent[i].Has(seq)
 }
 

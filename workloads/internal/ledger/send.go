@@ -60,7 +60,9 @@ func (l *Ledger) recordAck(a *account, e *sendEntry, seq int64, at location) {
 	if !a.acked.Add(seq) {
 		return
 	}
-	tracked, missing, subscribed := a.tracksLocation(seq), false, false
+	tracked := a.tracksLocation(seq)
+	missing := false
+	subscribed := false
 	if tracked && at.Offset >= 0 {
 		l.checkConflict(a, seq, at, "", false)
 	}

@@ -76,7 +76,8 @@ func (s *SequenceSet) Add(i int64) bool {
 	if c.bits == nil || c.page != page {
 		return s.addSlow(page, uint16(i&(pageSize-1)))
 	}
-	word, bit := &c.bits.words[i&(pageSize-1)>>6], uint64(1)<<(i&63)
+	word := &c.bits.words[i&(pageSize-1)>>6]
+	bit := uint64(1) << (i & 63)
 	if *word&bit != 0 {
 		return false
 	}
@@ -236,7 +237,9 @@ func (s *SequenceSet) inflate(p *piece) {
 		b.n += bits.OnesCount64(w)
 	}
 	b.touched = true
-	p.bits, p.few, p.kind = b, nil, isBitmap
+	p.bits = b
+	p.few = nil
+	p.kind = isBitmap
 }
 
 // words writes the bitmap of one of p's pages to out.
@@ -267,10 +270,12 @@ func (s *SequenceSet) filled(page int64) {
 // becomeFull joins the page with full neighbours.
 func (s *SequenceSet) becomeFull(j int) {
 	p := s.pieces[j]
-	p.kind, p.few = isFull, nil
+	p.kind = isFull
+	p.few = nil
 	from, to := j, j+1
 	if j > 0 && s.pieces[j-1].kind == isFull && s.pieces[j-1].to == p.from {
-		from, p.from = j-1, s.pieces[j-1].from
+		from = j - 1
+		p.from = s.pieces[j-1].from
 	}
 	if to < len(s.pieces) && s.pieces[to].kind == isFull && s.pieces[to].from == p.to {
 		p.to = s.pieces[to].to
@@ -307,7 +312,8 @@ func (s *SequenceSet) compact(p *piece) {
 	p.kind = isFew
 	flip := uint64(0)
 	if n > pageFew {
-		p.kind, flip = isHoles, ^uint64(0)
+		p.kind = isHoles
+		flip = ^uint64(0)
 		n = pageSize - n
 	}
 	p.few = make([]uint16, 0, n)
@@ -326,7 +332,8 @@ func (s *SequenceSet) Remove(i int64) bool {
 	}
 	s.n--
 	s.full = piece{}
-	page, at := i>>pageShift, uint16(i&(pageSize-1))
+	page := i >> pageShift
+	at := uint16(i & (pageSize - 1))
 	j, _ := s.find(page)
 	switch p := &s.pieces[j]; p.kind {
 	case isFull:
@@ -420,7 +427,8 @@ func (r *runs) add(from, to int64) bool {
 		return true
 	}
 	ok := r.flush()
-	r.from, r.to = from, to
+	r.from = from
+	r.to = to
 	return ok
 }
 
@@ -500,7 +508,8 @@ func (p *piece) combine(t *SequenceSet, page int64, both bool, r *runs) (next in
 			return next, true
 		}
 		part := *p
-		part.from, part.to = page, next
+		part.from = page
+		part.to = next
 		return next, part.each(r)
 	}
 	var a, b pageWords
@@ -518,7 +527,8 @@ func (p *piece) combine(t *SequenceSet, page int64, both bool, r *runs) (next in
 // AddRange adds the numbers from ≤ i < to and returns how many of them were new.
 func (s *SequenceSet) AddRange(from, to int64) (added int64) {
 	before := s.n
-	from, to = max(0, from), min(to, maxNumber+1)
+	from = max(0, from)
+	to = min(to, maxNumber+1)
 	for from < to {
 		page := from >> pageShift
 		if whole := to >> pageShift; from&(pageSize-1) == 0 && page < whole {
@@ -565,7 +575,8 @@ func (s *SequenceSet) fillPiece(j int) {
 	case isFew:
 		s.n += int64(pageSize - len(p.few))
 	}
-	p.kind, p.few = isFull, nil
+	p.kind = isFull
+	p.few = nil
 }
 
 // Union adds the numbers of t to s.

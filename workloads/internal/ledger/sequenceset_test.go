@@ -41,7 +41,8 @@ func flat(ranges iter.Seq2[int64, int64]) (out []int64) {
 func sorted(m map[int64]bool) []int64 { return slices.Sorted(maps.Keys(m)) }
 
 func draw(t *rapid.T) (*SequenceSet, map[int64]bool) {
-	s, model := new(SequenceSet), map[int64]bool{}
+	s := new(SequenceSet)
+	model := map[int64]bool{}
 	for range rapid.IntRange(0, 30).Draw(t, "deeds") {
 		from, to, step := numbers(t)
 		switch rapid.IntRange(0, 4).Draw(t, "deed") {
@@ -98,7 +99,8 @@ func TestSequenceSetIsASet(t *testing.T) {
 				t.Fatalf("Has(%d) is %v", i-1, !model[i-1])
 			}
 		}
-		both, minus := map[int64]bool{}, map[int64]bool{}
+		both := map[int64]bool{}
+		minus := map[int64]bool{}
 		for i := range model {
 			if other[i] {
 				both[i] = true
@@ -125,7 +127,8 @@ func TestSequenceSetIsASet(t *testing.T) {
 			t.Fatalf("%d between %d and %d, want %d", got, from, to, n)
 		}
 		b := appendSet(nil, s)
-		c, again := reader{b: b}, new(SequenceSet)
+		c := reader{b: b}
+		again := new(SequenceSet)
 		c.set(again)
 		if c.err != nil || len(c.b) != 0 || !slices.Equal(flat(again.Ranges()), want) {
 			t.Fatalf("read back: %d numbers, want %d, %d bytes left, %v", again.Len(), len(want), len(c.b), c.err)
@@ -151,7 +154,8 @@ func FuzzReadSet(f *testing.F) {
 	f.Add(appendSet(nil, s))
 	f.Add([]byte{2, 0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 5, 1, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		c, s := reader{b: b}, new(SequenceSet)
+		c := reader{b: b}
+		s := new(SequenceSet)
 		c.set(s)
 		if c.err != nil {
 			return

@@ -85,7 +85,8 @@ func (s *simulation) place(q int) driver.Queue {
 
 // send has a message acknowledged; one in 200 is not stored, another twice.
 func (s *simulation) send() {
-	p, q := s.rnd.IntN(storyProducers), s.rnd.IntN(simQueues)
+	p := s.rnd.IntN(storyProducers)
+	q := s.rnd.IntN(simQueues)
 	m := stored{Identity: payload.Identity{Run: 1, Producer: p, Sequence: s.next[p]}}
 	s.next[p]++
 	at := s.place(q)
@@ -104,7 +105,8 @@ func (s *simulation) send() {
 
 // deliver gives a message to a group, and looks whether the ledger knows why.
 func (s *simulation) deliver(g *simGroup, q, offset int, planted bool) {
-	m, at := s.log[q][offset], s.place(q)
+	m := s.log[q][offset]
+	at := s.place(q)
 	if g.left[m.Identity] {
 		return
 	}
@@ -122,7 +124,8 @@ func (s *simulation) deliver(g *simGroup, q, offset int, planted bool) {
 		s.expect(g, q, offset, d, Replayed, Redelivered)
 		g.again++
 	}
-	g.seen[m.Identity], g.seen[place] = true, true
+	g.seen[m.Identity] = true
+	g.seen[place] = true
 }
 
 func (s *simulation) expect(g *simGroup, q, offset int, got delivery, want ...delivery) {
@@ -213,7 +216,8 @@ func (s *simulation) handOver(g *simGroup, age int) {
 	for q := range g.queues {
 		if at := &g.queues[q]; s.rnd.IntN(2) == 0 {
 			s.work(g, q, func(inProgress) bool { return s.rnd.IntN(2) == 0 })
-			at.position, at.hand = at.committed[(s.step+simMaxHold-age)%simMaxHold], nil
+			at.position = at.committed[(s.step+simMaxHold-age)%simMaxHold]
+			at.hand = nil
 		}
 	}
 }
@@ -256,7 +260,8 @@ func (s *simulation) rewind(g *simGroup) {
 		at := &g.queues[q]
 		s.work(g, q, func(inProgress) bool { return s.rnd.IntN(2) == 0 }) // what was in progress
 		late := at.hand
-		at.position, at.hand = s.rnd.IntN(at.position+1), nil
+		at.position = s.rnd.IntN(at.position + 1)
+		at.hand = nil
 		if s.rnd.IntN(2) == 0 {
 			at.position = max(0, at.position-1)
 		}
@@ -313,7 +318,9 @@ func (s *simulation) end() {
 	got := s.l.finish(consumedAll)
 	for i, g := range s.groups {
 		have, want := got.Groups[i], g.want
-		want.Name, want.Expected, want.Lost = have.Name, s.acked, s.gone+int64(len(g.left))
+		want.Name = have.Name
+		want.Expected = s.acked
+		want.Lost = s.gone + int64(len(g.left))
 		want.Replayed, want.Redelivered = have.Replayed, g.again-have.Replayed
 		// Only the messages that never come are passed over, and the rewinds hide none of them.
 		if n := *have.SkippedOffsets; n != s.offsetsOf(g.left) {
@@ -333,7 +340,9 @@ func (s *simulation) offsetsOf(messages map[payload.Identity]bool) (n int64) {
 		for _, m := range log {
 			switch {
 			case !messages[m.Identity]:
-				begun, n, run = true, n+run, 0
+				begun = true
+				n = n + run
+				run = 0
 			case begun:
 				run++
 			}

@@ -300,7 +300,10 @@ func (v *subscriber) messageViolation(kind string, producer int, seq int64) resu
 // offsetViolation returns a violation about an offset whose message is not known.
 func (v *subscriber) offsetViolation(kind string, q *queueState, offset int64) results.Violation {
 	out := v.messageViolation(kind, -1, -1)
-	out.Broker, out.Queue, out.Offset, out.Retry = q.broker, int(q.id), offset, q.retry
+	out.Broker = q.broker
+	out.Queue = int(q.id)
+	out.Offset = offset
+	out.Retry = q.retry
 	return out
 }
 

@@ -58,7 +58,8 @@ type queueKey struct {
 func newSummarizer(s *state) *summarizer {
 	f := &summarizer{s: s, conflicts: map[topicQueue]*SequenceSet{}}
 	f.complete = !slices.ContainsFunc(s.accounts, func(a *account) bool { return !a.complete })
-	f.out.Foreign, f.out.Corrupt = s.foreign, s.corrupt
+	f.out.Foreign = s.foreign
+	f.out.Corrupt = s.corrupt
 	f.out.Misrouted = s.misrouted
 	f.out.Violations = append([]results.Violation{}, s.violations...)
 	for _, c := range s.conflicts {
@@ -427,7 +428,9 @@ func (l *Ledger) Progress() (results.Ledger, Pending) {
 	}
 	for i := 0; l.consumesOnly() && i < len(l.subscribers); i++ {
 		v := l.subscribers[i]
-		out.ConsumesOnly, out.Received, out.Duplicated = true, out.Received+v.consumption.received, out.Duplicated+v.consumption.duplicated
+		out.ConsumesOnly = true
+		out.Received = out.Received + v.consumption.received
+		out.Duplicated = out.Duplicated + v.consumption.duplicated
 		st.Deliveries += v.countUnread()
 	}
 	out.Lost = st.Deliveries

@@ -96,7 +96,8 @@ func (l *Ledger) Waits(now time.Time, dueTimesKnown bool, report func(Wait)) {
 	l.callMu.Lock()
 	defer l.callMu.Unlock()
 
-	previous, known := l.waitsKnownUntil, now
+	previous := l.waitsKnownUntil
+	known := now
 	if l.watermark < now.UnixNano() { // a generator that is behind may have received any message
 		known = time.Unix(0, l.watermark)
 	}
@@ -171,8 +172,10 @@ func (w *brokerWaits) followNext(now time.Time) {
 	}
 
 	w.sampled++
-	w.next.number, w.next.since = w.sampled, now
-	w.followed, w.next = append(w.followed, w.next), followedMessage{}
+	w.next.number = w.sampled
+	w.next.since = now
+	w.followed = append(w.followed, w.next)
+	w.next = followedMessage{}
 }
 
 // removeArrived stops following the messages that have arrived, or that a rewind has skipped. It returns since when the

@@ -42,15 +42,18 @@ func runPlanted(t *testing.T, name, text string, b between, missed string, check
 			tg := newTarget()
 			cfg := configOf(tg, parsePlan(t, text))
 			tg.plant = b.plant()
-			cfg.Isolate, cfg.AbortAfter = true, 10*time.Second
+			cfg.Isolate = true
+			cfg.AbortAfter = 10 * time.Second
 			cfg.Faults = &deletedPod{fakeAdmin: fakeAdmin{t: tg}, stored: make([]*driver.Received, 3)}
 			cfg.Nodes = func() []profiles.Node { return []profiles.Node{{Name: "mq-0"}} }
 			r := (&testFleet{size: generators}).run(t, cfg, nil)
 
-			listed, want := r.MissedThresholds(), results.ResultFail
+			listed := r.MissedThresholds()
+			want := results.ResultFail
 			expressions, isUnknown := strings.CutPrefix(missed, "unknown: ")
 			if isUnknown {
-				listed, want = r.UnknownThresholds(), results.ResultInconclusive
+				listed = r.UnknownThresholds()
+				want = results.ResultInconclusive
 			} else if missed == "" {
 				want = results.ResultPass
 			}

@@ -23,7 +23,8 @@ func (b twoBrokers) NewProducer(ctx context.Context, cfg driver.ProducerConfig) 
 	cfg.Done = func(m *driver.Message, r driver.Result) {
 		if m.Sequence%2 == 1 {
 			time.Sleep(20 * time.Millisecond)
-			r.Broker, r.Offset = "broker-b", -1
+			r.Broker = "broker-b"
+			r.Offset = -1
 		}
 		done(m, r)
 	}
@@ -40,14 +41,16 @@ func TestBrokers(t *testing.T) {
 	fail := []string{"send@broker-b.p95 < 1h", "send@broker-b.p50 < 2ms per 1s", "send@broker-c.count == 0", "send@broker-c.rate < 1/s per 1s"}
 	plan := parsePlan(t, "producers: {p: {count: 1, size: 1000B}}\nconsumers: {c: }\nphases: {rush: {duration: 2s, arrivals: 200/s}}\n"+
 		"thresholds: ["+strings.Join(append(pass, fail...), ", ")+"]")
-	tg, dir := newTarget(), t.TempDir()
+	tg := newTarget()
+	dir := t.TempDir()
 	w, err := results.Create(dir, &results.Run{Phases: Planned(plan)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.Close()
 	cfg := configOf(tg, plan)
-	cfg.Driver, cfg.Out = twoBrokers{tg}, w
+	cfg.Driver = twoBrokers{tg}
+	cfg.Out = w
 	var whole *results.Run
 	run(t, cfg, tg, func(r *results.Run) { whole = r })
 	for i, th := range whole.Thresholds {

@@ -33,10 +33,13 @@ func SleepLateness(n int, d time.Duration) *hdrhistogram.Histogram {
 func RecordNanos(n int) float64 {
 	const spread = 1 << 10 // so that values differ, as they do in a run
 	rec := recorder.New(1, 1, 1, 2)
-	pacer, sender, receiver := rec.PacerLane(0), rec.Lane(0, 0), rec.Lane(0, 1)
+	pacer := rec.PacerLane(0)
+	sender := rec.Lane(0, 0)
+	receiver := rec.Lane(0, 1)
 	begin := time.Now()
 	m := driver.Message{Body: make([]byte, 1024), Intended: begin, Called: begin}
-	r, received := driver.Result{Broker: "broker-a"}, ledger.FirstDelivery{Broker: "broker-a", Bytes: len(m.Body)}
+	r := driver.Result{Broker: "broker-a"}
+	received := ledger.FirstDelivery{Broker: "broker-a", Bytes: len(m.Body)}
 	record := func(n int) {
 		for i := range n {
 			d := time.Duration(i%spread) * 7 * time.Microsecond

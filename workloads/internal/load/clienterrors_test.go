@@ -54,7 +54,8 @@ func TestClientErrors(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				fake := newTarget()
 				if tt.stuck {
-					fake.lagging, fake.plant = 150, func(*driver.Message) anomaly { return lose }
+					fake.lagging = 150
+					fake.plant = func(*driver.Message) anomaly { return lose }
 				}
 				cfg := configOf(fake, parsePlan(t, "consumers: {c: }\nphases: {a: {duration: 3s, arrivals: 50/s}, drain: {duration: 10s}}"))
 				cfg.Driver = &failingTarget{fake, tt.err, 3 * time.Second, tt.until, t.Context()}

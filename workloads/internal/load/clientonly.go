@@ -97,7 +97,8 @@ func (g *consumerGroup) watchMembers(ctx context.Context) {
 func (g *consumerGroup) updateMembers(ctx context.Context) {
 	others, ownListed, err := g.listMembers(ctx)
 	if err == nil && g.size() > 0 {
-		g.sharing.lists, g.sharing.ownSeen = g.sharing.lists+1, g.sharing.ownSeen || ownListed
+		g.sharing.lists = g.sharing.lists + 1
+		g.sharing.ownSeen = g.sharing.ownSeen || ownListed
 	}
 	if err != nil || !ownListed || slices.Equal(others, g.sharing.others) {
 		return
@@ -163,7 +164,8 @@ func (g *consumerGroup) findBacklog(ctx context.Context) (backlog int64, ends to
 		}
 
 		var lag int64
-		end, isNew := map[driver.Queue]int64{}, true
+		end := map[driver.Queue]int64{}
+		isNew := true
 		for q, p := range positions {
 			if g.spec.Broadcast { // the members of a broadcast group keep their own offsets
 				p.Committed = -1
@@ -190,7 +192,8 @@ func (co *coordinator) settleGroup(g *consumerGroup) (consumedAll bool, err erro
 	defer cancel()
 	consumedAll = true
 	for _, topic := range g.subscribedTopics() {
-		offsets, blocked := map[driver.Queue]int64{}, map[driver.Queue]bool{}
+		offsets := map[driver.Queue]int64{}
+		blocked := map[driver.Queue]bool{}
 		err := co.admin.groups.Uncommitted(ctx, g.name(), topic, nil, func(r *driver.Received) {
 			q := driver.Queue{Broker: r.Broker, ID: r.Queue}
 			own, foreign := co.layout.Classify(r, co.earlierRuns)

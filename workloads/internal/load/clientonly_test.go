@@ -35,7 +35,8 @@ func clientOnlyCoordinator(t *testing.T, workload string, groups *scriptedGroups
 	cfg := configOf(newTarget(), parsePlan(t, workload+"\nphases: {a: {duration: 1s, arrivals: 5/s}}"))
 	cfg.ClientOnly = true
 	co := idleCoordinator(t, cfg)
-	co.admin.groups, co.groups[0].admin = groups, groups
+	co.admin.groups = groups
+	co.groups[0].admin = groups
 	must(t, co.prepareGenerators(t.Context()))
 	return co
 }

@@ -32,13 +32,15 @@ func (nullProducer) Close(context.Context) error { return nil }
 // driver that costs nothing and reports how late the generator was.
 func BenchmarkPacing(b *testing.B) {
 	for range b.N {
-		tg, plan := newTarget(), simplePlan(20_000, 2*time.Second)
+		tg := newTarget()
+		plan := simplePlan(20_000, 2*time.Second)
 		plan.Consumers = nil
 		plan.Producers[0].Count = 4
 		plan.Producers[0].Size.A = 1024
 		plan.Phases[0].Arrivals[0].Process = workloads.Poisson
 		cfg := configOf(tg, plan)
-		cfg.Driver, cfg.Clock = nullDriver{tg}, nil
+		cfg.Driver = nullDriver{tg}
+		cfg.Clock = nil
 		r, err := Run(context.Background(), cfg)
 		if err != nil {
 			b.Fatal(err)
@@ -55,7 +57,8 @@ func BenchmarkPacing(b *testing.B) {
 func TestTargetsClock(t *testing.T) {
 	t.Parallel()
 	for ahead, want := range map[time.Duration]time.Duration{0: 0, ms / 2: 0, 100 * ms: 100 * ms, -3 * time.Second: -3 * time.Second} {
-		tg, plan := newTarget(), simplePlan(10, time.Second)
+		tg := newTarget()
+		plan := simplePlan(10, time.Second)
 		plan.Producers[0].Delay = workloads.Delay{After: workloads.Dist{Kind: workloads.DistFixed, A: 1e6}, Share: 1}
 		tg.ahead = ahead
 		tg.plant = func(m *driver.Message) anomaly {

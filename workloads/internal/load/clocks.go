@@ -83,7 +83,8 @@ func (co *coordinator) compareClocks(ctx context.Context) (c targetClock) {
 		co.log.Info("cannot read the target's clock", "error", err)
 	}
 	if len(clocks) > 0 {
-		c.ahead, c.known = clocks[0].Ahead, err == nil
+		c.ahead = clocks[0].Ahead
+		c.known = err == nil
 		c.skew, c.tolerance = timerSkew(clocks)
 	}
 	return c

@@ -84,7 +84,10 @@ func configFor(t *testing.T, name string, ns []string, plan *workloads.Plan) loa
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _ = d.Close(), admin.Close() })
+	t.Cleanup(func() {
+		_ = d.Close()
+		_ = admin.Close()
+	})
 	return load.Config{Plan: plan, Driver: d, Admin: admin, RunID: "run-" + t.Name(), Isolate: true, Log: quiet}
 }
 
@@ -98,7 +101,8 @@ func TestRealCluster(t *testing.T) {
 			t.Parallel()
 			c := start(t, refbroker.Config{Brokers: 2})
 			cfg := configFor(t, name, []string{c.NameServer()}, shop(300))
-			topic, seen := "rmqbench-orders-run-"+strings.ReplaceAll(t.Name(), "/", "-"), false
+			topic := "rmqbench-orders-run-" + strings.ReplaceAll(t.Name(), "/", "-")
+			seen := false
 			cfg.Progress = func(results.Snapshot) {
 				_, err := cfg.Admin.(driver.LagReader).Lag(context.Background(), "x", topic)
 				seen = seen || err == nil
@@ -159,7 +163,8 @@ func runWhileClusterStops(t *testing.T, name string, length time.Duration) (*res
 	c := start(t, refbroker.Config{})
 	plan := shop(300)
 	plan.Producers[0].Timeout = 500 * time.Millisecond
-	plan.Phases[0].Duration, plan.Phases[1].Duration = length, time.Second
+	plan.Phases[0].Duration = length
+	plan.Phases[1].Duration = time.Second
 	cfg := configFor(t, name, []string{c.NameServer()}, plan)
 	cfg.Isolate = false // there is no cluster left to clean up
 	var stop sync.Once
@@ -195,7 +200,9 @@ func TestBrokerRejectsSQL(t *testing.T) {
 			skipUnderRace(t, name)
 			plan := shop(50)
 			plan.Consumers = plan.Consumers[1:]
-			plan.Consumers[0].Tags, plan.Consumers[0].SQL, plan.Phases = "", "TAGS = 'paid'", plan.Phases[:1]
+			plan.Consumers[0].Tags = ""
+			plan.Consumers[0].SQL = "TAGS = 'paid'"
+			plan.Phases = plan.Phases[:1]
 			plan.Phases[0].Duration = time.Minute // the rejection ends the run
 			c := start(t, refbroker.Config{})
 			run, err := load.Run(t.Context(), configFor(t, name, []string{c.NameServer()}, plan))

@@ -66,7 +66,8 @@ func newCollector(generators fleet, c *clock.Run, end *ending, j *judge.Judge, s
 // open begins the rounds. It must be called before the first member starts, because that member may get a backlog of any
 // size.
 func (c *collector) open(a *accounting.Aggregator) {
-	c.accounting, c.ledger = a, a.Ledger
+	c.accounting = a
+	c.ledger = a.Ledger
 	c.running.Go(c.runRounds)
 }
 
@@ -240,7 +241,8 @@ func (c *collector) endInterval(last bool) (results.Snapshot, judge.Interval) {
 	c.samplers.live.addObserved(c.accounting.TakeOutageEvents()...)
 	snapshot, ended := c.accounting.EndInterval(c.samplers.take())
 	if now >= c.nextThresholds {
-		snapshot.Point.Thresholds, c.nextThresholds = c.judge.SoFar(snapshot.Point.Ledger, c.accounting.OpenWindow), now+thresholdsInterval
+		snapshot.Point.Thresholds = c.judge.SoFar(snapshot.Point.Ledger, c.accounting.OpenWindow)
+		c.nextThresholds = now + thresholdsInterval
 	}
 	c.judge.AddInterval(ended)
 	if now < c.clock.LoadEnd() && !c.clock.IsStopped() {

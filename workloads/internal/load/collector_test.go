@@ -33,7 +33,8 @@ func TestTimelineHasRejections(t *testing.T) {
 	var told, requested, failed int64
 	cfg.Progress = func(s results.Snapshot) {
 		reply := s.Point.Ops[results.OpReply]
-		requested, failed = requested+reply.Planned, failed+reply.Errors
+		requested = requested + reply.Planned
+		failed = failed + reply.Errors
 		for kind, n := range s.Point.Rejections {
 			if kind == "14" {
 				told += n
@@ -63,9 +64,11 @@ func TestFailedSends(t *testing.T) {
 		for kind, n := range one.ErrorsByName(rocketmq.Protocol{}) {
 			byOutcome[results.OutcomeOf(kind)] += n
 		}
-		failed, unknown := byOutcome[results.OutcomeFailed], byOutcome[results.OutcomeUnknown]+one.Outcomes[driver.OneWay]
+		failed := byOutcome[results.OutcomeFailed]
+		unknown := byOutcome[results.OutcomeUnknown] + one.Outcomes[driver.OneWay]
 		c := ledger.Config{Producers: []ledger.Producer{{Topic: "t"}}, Generators: 1}
-		l, j := ledger.New(c), ledger.NewJournal(c)
+		l := ledger.New(c)
+		j := ledger.NewJournal(c)
 		if m := (driver.Message{}); o != driver.Dropped { // never sent
 			j.RecordSend(&m)
 			j.RecordResult(&m, &driver.Result{Outcome: o}, 0)

@@ -265,7 +265,8 @@ func (co *coordinator) gatherEvidence(ctx context.Context) *judge.Measurement {
 	if co.nodeDeath != nil {
 		run.Faults = append(run.Faults, *co.nodeDeath)
 	}
-	run.Outages, run.OutageTotals = outages, totals
+	run.Outages = outages
+	run.OutageTotals = totals
 	failover.Attribute(run)
 	co.generators.describeClocks(co.clock, run.Generators)
 

@@ -65,7 +65,8 @@ type simulation struct {
 
 func newSimulation(b *testing.B, rate int) *simulation {
 	plan := simplePlan(float64(rate*simulatedGenerators), 24*time.Hour)
-	plan.Topics[0].Queues, plan.Consumers[0].Members = simulatedGenerators/simulatedBrokers, simulatedGenerators
+	plan.Topics[0].Queues = simulatedGenerators / simulatedBrokers
+	plan.Consumers[0].Members = simulatedGenerators
 	s := &simulation{time: &steppingClock{now: time.Now()}, rate: rate}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(b, err)
@@ -77,14 +78,16 @@ func newSimulation(b *testing.B, rate int) *simulation {
 		must(b, err)
 		accepted, err := listener.Accept()
 		must(b, err)
-		near, far := rpc.New(accepted), rpc.New(dialed)
+		near := rpc.New(accepted)
+		far := rpc.New(dialed)
 		b.Cleanup(near.Close)
 		g := new(preparedGenerator)
 		g.reports = gob.NewEncoder(&g.encoded)
 		rpc.Method[observation.Request, []byte]("load.report").Handle(far, func(context.Context, observation.Request) ([]byte, error) {
 			return *g.next.Load(), nil
 		})
-		s.prepared, cfg.Generators = append(s.prepared, g), append(cfg.Generators, Generator{Conn: near})
+		s.prepared = append(s.prepared, g)
+		cfg.Generators = append(cfg.Generators, Generator{Conn: near})
 	}
 	writer, err := results.Create(b.TempDir()+"/run", &results.Run{})
 	must(b, err)
@@ -113,7 +116,9 @@ func around(median time.Duration) time.Duration {
 func simulatedReport(messages int) observation.Report {
 	rec := recorder.New(1, 2, 1, 2)
 	for i := range messages {
-		broker, late, now := fmt.Sprint("broker-", i%simulatedBrokers), around(50*time.Microsecond), time.Now()
+		broker := fmt.Sprint("broker-", i%simulatedBrokers)
+		late := around(50 * time.Microsecond)
+		now := time.Now()
 		m := driver.Message{Intended: now.Add(-late), Called: now}
 		rec.PacerLane(0).RecordLateness(0, late, 1)
 		rec.Lane(0, 0).RecordResult(&m, &driver.Result{Broker: broker}, now.Add(around(time.Millisecond)), 0)
@@ -148,7 +153,9 @@ func (s *simulation) fillJournals() {
 		for i, sender := range s.prepared { // together they send one message to each queue
 			q := (i + int(s.sequence)) % simulatedGenerators
 			at := driver.Result{Broker: brokers[q%simulatedBrokers], Queue: int32(q / simulatedBrokers), Offset: s.sequence}
-			m.Producer, m.Sequence, m.Intended = i, s.sequence, received.Add(-around(3*time.Millisecond))
+			m.Producer = i
+			m.Sequence = s.sequence
+			m.Intended = received.Add(-around(3 * time.Millisecond))
 			payload.StampMessage(&m, s.layout.Run, nil)
 			sender.journal.RecordSend(&m)
 			sender.journal.RecordResult(&m, &at, 0)
@@ -171,7 +178,8 @@ func (s *simulation) prepareReports(b *testing.B, r observation.Report) {
 
 // round fetches the prepared reports, and returns the CPU time that it took. It may also make a point of the timeline.
 func (s *simulation) round(b *testing.B, endsInterval bool) time.Duration {
-	c, before := s.collector, processCPU(b)
+	c := s.collector
+	before := processCPU(b)
 	if endsInterval {
 		snapshot, ended := c.endInterval(false)
 		c.out.writeInterval(snapshot, ended.From, ended.To, c.ledger)
@@ -181,7 +189,8 @@ func (s *simulation) round(b *testing.B, endsInterval bool) time.Duration {
 	for _, g := range s.generators { // a busy machine may exceed reportTimeout, and no report must be fetched twice
 		if g.owed != nil {
 			late := make([]*observation.Report, simulatedGenerators)
-			late[g.index], g.owed = (<-g.owed).report, nil
+			late[g.index] = (<-g.owed).report
+			g.owed = nil
 			must(b, c.accounting.Add(s.clock.Elapsed(), late))
 		}
 	}
@@ -217,7 +226,9 @@ func BenchmarkCoordinator(b *testing.B) {
 				b.Fatalf("%+v", l)
 			}
 			for _, g := range s.prepared {
-				g.journal, g.reports, g.encoded = nil, nil, bytes.Buffer{}
+				g.journal = nil
+				g.reports = nil
+				g.encoded = bytes.Buffer{}
 				g.next.Store(nil)
 			}
 			var memory runtime.MemStats
@@ -235,7 +246,8 @@ func BenchmarkCoordinator(b *testing.B) {
 func BenchmarkMerge(b *testing.B) {
 	for _, rate := range []int{1000, 50_000} {
 		b.Run(fmt.Sprintf("200x%d", rate), func(b *testing.B) {
-			s, second := newSimulation(b, rate), simulatedReport(rate)
+			s := newSimulation(b, rate)
+			second := simulatedReport(rate)
 			var merging time.Duration
 			for b.Loop() {
 				s.time.now = s.time.now.Add(time.Second)

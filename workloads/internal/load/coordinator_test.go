@@ -38,9 +38,13 @@ func (f *testFleet) serve(t *testing.T, cfg Config) Config {
 		if f.wrap != nil {
 			b = f.wrap(i, b)
 		}
-		near, far := rpc.New(a), rpc.New(b)
+		near := rpc.New(a)
+		far := rpc.New(b)
 		own := cfg
-		own.Generators, own.Admin, own.ShowErrors, own.Shard = nil, nil, nil, Shard{i, f.size}
+		own.Generators = nil
+		own.Admin = nil
+		own.ShowErrors = nil
+		own.Shard = Shard{i, f.size}
 		if f.adjust != nil {
 			f.adjust(i, &own)
 		}
@@ -54,7 +58,8 @@ func (f *testFleet) serve(t *testing.T, cfg Config) Config {
 			near.Close()
 			stop()
 		})
-		f.conns, cfg.Generators = append(f.conns, far), append(cfg.Generators, Generator{near, fmt.Sprint("pod-", i)})
+		f.conns = append(f.conns, far)
+		cfg.Generators = append(cfg.Generators, Generator{near, fmt.Sprint("pod-", i)})
 	}
 	return cfg
 }
@@ -120,7 +125,8 @@ thresholds: [first.send.rate >= 200/s per 1s, next.receive.p99 <= 100ms per 1s, 
 		Verdict    results.Verdict
 	}
 	measure := func(generators int) (o outcome) {
-		tg, sink := newTarget(), &memorySink{}
+		tg := newTarget()
+		sink := &memorySink{}
 		cfg := configOf(tg, parsePlan(t, text))
 		cfg.Out = sink
 		tg.plant = func(m *driver.Message) anomaly { // by time, because sequence numbers depend on the number of producers
@@ -142,7 +148,9 @@ thresholds: [first.send.rate >= 200/s per 1s, next.receive.p99 <= 100ms per 1s, 
 		for _, p := range sink.points {
 			o.Points = append(o.Points, fmt.Sprint(p.Phase, p.Ops[results.OpSend].Planned))
 		}
-		o.Thresholds, o.Verdict, o.Points = r.Thresholds, r.Verdict, o.Points[:5]
+		o.Thresholds = r.Thresholds
+		o.Verdict = r.Verdict
+		o.Points = o.Points[:5]
 		if l.Lost == 0 || l.Failed == 0 || len(r.Generators) != generators {
 			t.Errorf("%d generators: %+v, %+v", generators, l, r.Generators)
 		}
@@ -165,7 +173,8 @@ func (c *skewedClock) SleepUntil(t time.Time, done <-chan struct{}) {
 
 func TestSkewedClocks(t *testing.T) {
 	t.Parallel()
-	ahead, clocks := []time.Duration{time.Hour, -3 * time.Second, 0}, make([]skewedClock, 3)
+	ahead := []time.Duration{time.Hour, -3 * time.Second, 0}
+	clocks := make([]skewedClock, 3)
 	f := &testFleet{size: 3, adjust: func(i int, cfg *Config) {
 		clocks[i].ahead.Store(int64(ahead[i]))
 		cfg.Clock = &clocks[i]
@@ -222,7 +231,9 @@ func TestGeneratorIsShutDown(t *testing.T) {
 
 func TestGeneratorDies(t *testing.T) {
 	t.Parallel()
-	tg, plan, f := newTarget(), simplePlan(300, 5*time.Second), &testFleet{size: 3}
+	tg := newTarget()
+	plan := simplePlan(300, 5*time.Second)
+	f := &testFleet{size: 3}
 	plan.Consumers[0].Members = 3
 	r := f.run(t, configOf(tg, plan), func() {
 		time.Sleep(2900 * time.Millisecond)
@@ -324,7 +335,8 @@ func TestGeneratorFindsBacklog(t *testing.T) {
 	t.Parallel()
 	tg := newTarget()
 	cfg := configOf(tg, simplePlan(10, 5*time.Second))
-	cfg.ClientOnly, cfg.Admin = true, nil
+	cfg.ClientOnly = true
+	cfg.Admin = nil
 	r := (&testFleet{size: 2}).run(t, cfg, func() {
 		time.Sleep(3 * time.Second)
 		tg.mu.Lock()

@@ -53,7 +53,9 @@ func (l lostPops) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (d
 			return handle(r)
 		}
 		again := *r
-		again.Attempt, again.Retry, again.Offset = 1, true, r.Offset/10
+		again.Attempt = 1
+		again.Retry = true
+		again.Offset = r.Offset / 10
 		time.AfterFunc(cfg.Invisible, func() { _ = handle(&again) })
 		return nil
 	}

@@ -85,7 +85,8 @@ func (co *coordinator) checkDrain(d *drain) (at time.Duration, ok bool) {
 
 func (d *drain) observeDeliveries(received int64, now time.Duration) {
 	if received != d.received {
-		d.received, d.lastDelivery = received, now
+		d.received = received
+		d.lastDelivery = now
 	}
 }
 

@@ -33,7 +33,8 @@ func TestDrain(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			tg, plan := newTarget(), simplePlan(100, time.Second)
+			tg := newTarget()
+			plan := simplePlan(100, time.Second)
 			tg.plant = every(c.plant)
 			plan.Consumers[0].Broadcast = c.all
 			plan.Consumers[0].Processing = workloads.Dist{Kind: workloads.DistFixed, A: float64(c.work.Microseconds())}
@@ -63,8 +64,10 @@ func TestBacklogIsNotLost(t *testing.T) {
 }
 
 func backlogIsNotLost(t *testing.T, broadcast bool) {
-	tg, plan := newTarget(), simplePlan(100, time.Second)
-	plan.Phases[1].Duration, tg.lagging = time.Second, 50
+	tg := newTarget()
+	plan := simplePlan(100, time.Second)
+	plan.Phases[1].Duration = time.Second
+	tg.lagging = 50
 	plan.Consumers[0].Broadcast = broadcast
 	plan.Consumers[0].Processing = workloads.Dist{Kind: workloads.DistFixed, A: 50_000}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
@@ -112,7 +115,8 @@ func TestHeldBackIsNotLost(t *testing.T) {
 // A retry comes through another topic, so a group without lag may still get it.
 func TestAwaitedRetryIsNotLost(t *testing.T) {
 	t.Parallel()
-	tg, plan := newTarget(), simplePlan(100, time.Second)
+	tg := newTarget()
+	plan := simplePlan(100, time.Second)
 	plan.Consumers[0].Fail = workloads.Fail{Share: 1, Attempts: -1}
 
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {

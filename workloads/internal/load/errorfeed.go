@@ -35,7 +35,8 @@ func startErrorFeed(all *recorder.Errors, p driver.Protocol, show func(i18n.Mess
 }
 
 func showErrors(counts []recorder.ErrorCount, p driver.Protocol, show func(i18n.Message)) {
-	now, others := time.Now().Format(time.TimeOnly), int64(0)
+	now := time.Now().Format(time.TimeOnly)
+	others := int64(0)
 	for i, k := range recorder.GroupErrors(counts, func(k recorder.ErrorCount) (recorder.ErrorKey, bool) {
 		return recorder.ErrorKey{Op: k.Op, Code: k.Code, Outcome: k.Outcome}, k.Op == driver.OpSend || !k.Closing
 	}) {

@@ -39,7 +39,8 @@ func (co *coordinator) runSequence(ctx context.Context, ofFaults bool, lead time
 			return
 		}
 		for k := range p.Events {
-			ev, at := &p.Events[k], co.clock.From(i)+p.Events[k].At
+			ev := &p.Events[k]
+			at := co.clock.From(i) + p.Events[k].At
 			if (ev.Fault != nil) != ofFaults {
 				continue
 			}
@@ -88,7 +89,8 @@ func (co *coordinator) runEvent(at time.Duration, ev results.Event, do func() (i
 	text, err := do()
 	ev.TookMillis = max(0, co.clock.Elapsed()-at).Milliseconds() // a fault is prepared before it is due
 	if err != nil {
-		ev.Failed, text = true, i18n.MessageOf(err)
+		ev.Failed = true
+		text = i18n.MessageOf(err)
 	}
 	ev.SetResult(text)
 	co.events.add(ev)

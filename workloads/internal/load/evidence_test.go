@@ -150,7 +150,8 @@ func TestEvidenceOfLoss(t *testing.T) {
 				tg.lagging = 100
 			}
 			cfg := configOf(tg, parsePlan(t, c.workload))
-			cfg.Admin, cfg.SharedGroups = c.admin(tg), []string{"c"}
+			cfg.Admin = c.admin(tg)
+			cfg.SharedGroups = []string{"c"}
 			_, cfg.ClientOnly = cfg.Admin.(readingClient)
 
 			run(t, cfg, tg, func(r *results.Run) {
@@ -169,7 +170,8 @@ func TestReadBackIsBoundedInRate(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			tg := newTarget()
 			cfg := configOf(tg, parsePlan(t, "phases: {a: {duration: 8s, arrivals: 8/s}}\nproducers: {p: {size: 1023KiB}}"))
-			cfg.Admin, cfg.External = readingAdmin{fakeAdmin: fakeAdmin{t: tg}}, external
+			cfg.Admin = readingAdmin{fakeAdmin: fakeAdmin{t: tg}}
+			cfg.External = external
 
 			r, err := Run(t.Context(), cfg)
 			must(t, err)

@@ -183,7 +183,8 @@ func (t *target) take(p *fakeProducer, m *driver.Message) driver.Result {
 		p.sleep(t.responseTimeout)
 		return driver.Result{Outcome: driver.Timeout}
 	case flushLate:
-		r.Outcome, r.Code = driver.FlushDiskTimeout, 10
+		r.Outcome = driver.FlushDiskTimeout
+		r.Code = 10
 	}
 	return r
 }

@@ -232,11 +232,13 @@ func (co *coordinator) expectRedeliveryOnFailover(ctx context.Context, watch *fa
 		case <-ctx.Done():
 			return
 		}
-		stalled, published := co.clientsStalled(watch), watch.MasterPublished()
+		stalled := co.clientsStalled(watch)
+		published := watch.MasterPublished()
 		if wasStalled && !stalled || published && !wasPublished {
 			co.expectRedelivery(ledger.MaxEvents / 4)
 		}
-		wasStalled, wasPublished = stalled, published
+		wasStalled = stalled
+		wasPublished = published
 	}
 }
 
@@ -277,12 +279,14 @@ func (d *eventLog) addFault(f results.Fault, acked []ledger.SequenceSet) {
 // awaitInSyncSlave delays a fault of a master until an in-sync slave has the run's topics, or until a timeout.
 // It returns a remark for the event's result.
 func (co *coordinator) awaitInSyncSlave(ctx context.Context, a *failover.Target) i18n.Message {
-	count, interval := co.faultMonitor.CountInSyncSlaves, faultPollInterval
+	count := co.faultMonitor.CountInSyncSlaves
+	interval := faultPollInterval
 	switch {
 	case a.Role != faults.Master && !faults.SelectsAll(a.Name):
 		return i18n.Message{}
 	case co.admin.prober == nil && len(a.Replicas) > 1:
-		count, interval = co.countInSyncByRoles, rolesPollInterval
+		count = co.countInSyncByRoles
+		interval = rolesPollInterval
 	case a.Controller == "" || co.admin.prober == nil:
 		return i18n.Message{}
 	}

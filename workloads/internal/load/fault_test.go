@@ -57,7 +57,8 @@ func (t fakeCluster) choose(seed uint64, target string) (failover.Target, error)
 // A node that is down has no role, so "any slave" chooses one that is up.
 func TestChooseTarget(t *testing.T) {
 	t.Parallel()
-	a, silent := []string{"a:1", "a:2", "a:3"}, errors.New("no response")
+	a := []string{"a:1", "a:2", "a:3"}
+	silent := errors.New("no response")
 	for _, tt := range []struct {
 		target string
 		err    error // returned by Roles
@@ -125,7 +126,9 @@ consumers: {c: {}}
 phases:
   only: {duration: 8s, arrivals: 100/s, events: [{at: 1s, fault: {kill: master of broker-a}}]}
 `))
-	tg.plant, cfg.Faults, cfg.Admin = pair.plant, pair, nil
+	tg.plant = pair.plant
+	cfg.Faults = pair
+	cfg.Admin = nil
 	cfg.Nodes = func() []profiles.Node {
 		return []profiles.Node{{Name: "broker-a-1", Group: "broker-a", Address: "a:1", PID: 1}}
 	}
@@ -150,7 +153,8 @@ producers: {a: {}}
 phases:
   only: {duration: 4s, arrivals: 100/s, events: [{at: 1s, fault: {kill: broker-a-1}}]}
 `))
-	tg.plant, cfg.Faults = pod.plant, pod
+	tg.plant = pod.plant
+	cfg.Faults = pod
 	cfg.Admin = struct {
 		*deletedPod
 		driver.Prober // nil, so that a probe panics
@@ -214,21 +218,25 @@ consumers: {c: {members: 3}}
 phases:
   only: {duration: 4s, arrivals: 100/s, events: [{at: 1s, fault: {kill: mq-0, for: 10s}}]}
 `))
-		tg.plant, cfg.Admin, cfg.Faults = pod.plant, pod, pod
+		tg.plant = pod.plant
+		cfg.Admin = pod
+		cfg.Faults = pod
 		cfg.Nodes = func() []profiles.Node { return []profiles.Node{{Name: "mq-0"}} }
 		sink := &memorySink{}
 		cfg.Out = sink
 		r := (&testFleet{size: generators, adjust: func(i int, cfg *Config) {
 			skewed := new(skewedClock)
 			skewed.ahead.Store(int64(time.Duration(i-1) * time.Minute))
-			cfg.Clock, cfg.Out = skewed, nil
+			cfg.Clock = skewed
+			cfg.Out = nil
 		}}).run(t, cfg, nil)
 		if len(r.Faults) != 1 {
 			t.Fatalf("faults %+v, events %+v", r.Faults, r.Events)
 		}
 		f = r.Faults[0]
 		for i := range f.Missing { // each generator has producers of its own
-			f.Missing[i].Producer, f.Missing[i].Sequence = 0, 0
+			f.Missing[i].Producer = 0
+			f.Missing[i].Sequence = 0
 		}
 		slices.SortFunc(f.Missing, func(a, b results.Missing) int { return int(a.Offset - b.Offset) })
 		for _, p := range sink.points {

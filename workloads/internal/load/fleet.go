@@ -83,11 +83,13 @@ func (g *link) blame(err error) error {
 func (f fleet) pull(request observation.Request, died func(*link, error)) (round []*observation.Report, stale bool) {
 	round = make([]*observation.Report, len(f))
 	take := func(g *link, r reportResult) {
-		g.owed, g.dead = nil, r.err != nil
+		g.owed = nil
+		g.dead = r.err != nil
 		if g.dead {
 			died(g, r.err)
 		} else {
-			round[g.index], g.final = r.report, r.report.Final != nil
+			round[g.index] = r.report
+			g.final = r.report.Final != nil
 		}
 	}
 	var asked fleet
@@ -102,7 +104,8 @@ func (f fleet) pull(request observation.Request, died func(*link, error)) (round
 			At: request.At, Tallies: g.next.Tallies || request.Tallies, EndsInterval: g.next.EndsInterval || request.EndsInterval,
 		}
 		if g.owed == nil && !g.dead && !stale {
-			owed, request := make(chan reportResult, 1), g.next
+			owed := make(chan reportResult, 1)
+			request := g.next
 			g.owed, g.next, asked = owed, observation.Request{}, append(asked, g)
 			go func() {
 				r, err := g.Report(context.Background(), request)

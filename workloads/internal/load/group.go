@@ -173,7 +173,10 @@ func (g *consumerGroup) newMember(together int) *member {
 		position += earlier.Members
 	}
 	m := &member{name: g.layout.MemberName(g.spec, g.started), host: g.generators[position%len(g.generators)]}
-	m.Group, m.Number, m.Slowdown, m.Together = g.index, g.started, 1, together
+	m.Group = g.index
+	m.Number = g.started
+	m.Slowdown = 1
+	m.Together = together
 	g.started++
 	if g.slow < g.spec.Slow.Members {
 		g.slow++

@@ -17,7 +17,8 @@ import (
 // TestLeavingWithoutCommit: members leave when the plan says so, even if they cannot commit.
 func TestLeavingWithoutCommit(t *testing.T) {
 	t.Parallel()
-	tg, plan := newTarget(), simplePlan(10, 2*time.Second)
+	tg := newTarget()
+	plan := simplePlan(10, 2*time.Second)
 	tg.closeErr = errors.New("no response")
 	plan.Consumers[0].Members = 3
 	plan.Phases[0].Events = []workloads.Event{{At: time.Second, Members: map[string]int{"billing": 1}}}
@@ -32,7 +33,8 @@ func TestLeavingWithoutCommit(t *testing.T) {
 // member does not come back if its place is taken.
 func TestEventsDuringChurn(t *testing.T) {
 	t.Parallel()
-	tg, plan := newTarget(), simplePlan(10, 5*time.Second)
+	tg := newTarget()
+	plan := simplePlan(10, 5*time.Second)
 	plan.Consumers[0].Members = 2
 	plan.Consumers[0].Churn = workloads.Every{Period: 3 * time.Second, For: 1900 * ms}
 	plan.Phases[0].Events = []workloads.Event{{At: 3500 * ms, Members: map[string]int{"billing": 1}}}
@@ -56,14 +58,17 @@ func TestJoinWhileBrokerIsDown(t *testing.T) {
 		{5, false, 5, "3 members now, 1 before"},
 		{0, true, 70, "3 members now, 1 before; the run ended before the new members had queues"},
 	} {
-		tg, plan := newTarget(), simplePlan(10, 62*time.Second)
+		tg := newTarget()
+		plan := simplePlan(10, 62*time.Second)
 		plan.Phases[0].Events = []workloads.Event{{At: 2 * time.Second, Members: map[string]int{"billing": 3}}}
-		cfg, begun := configOf(tg, plan), sync.Once{}
+		cfg := configOf(tg, plan)
+		begun := sync.Once{}
 		cfg.Progress = func(results.Snapshot) {
 			begun.Do(func() {
 				tg.mu.Lock()
 				defer tg.mu.Unlock()
-				tg.failingJoins, tg.unready = c.away, c.unready
+				tg.failingJoins = c.away
+				tg.unready = c.unready
 			})
 		}
 		run(t, cfg, tg, func(r *results.Run) {
@@ -79,7 +84,8 @@ func TestJoinWhileBrokerIsDown(t *testing.T) {
 func TestBrokersRestartedByOthers(t *testing.T) {
 	t.Parallel()
 	for _, restarted := range []bool{false, true} {
-		tg, want := newTarget(), [2]int64{1, 0}
+		tg := newTarget()
+		want := [2]int64{1, 0}
 		if restarted {
 			want = [2]int64{0, 1}
 		}
@@ -107,7 +113,8 @@ func TestSlowMembersComeBack(t *testing.T) {
 	const want = 1
 	synctest.Test(t, func(t *testing.T) {
 		plan := simplePlan(10, time.Second)
-		plan.Consumers[0].Members, plan.Consumers[0].Slow = 4, workloads.Slow{Members: 1, Factor: 10}
+		plan.Consumers[0].Members = 4
+		plan.Consumers[0].Slow = workloads.Slow{Members: 1, Factor: 10}
 		cfg := configOf(newTarget(), plan)
 		co := idleCoordinator(t, cfg)
 		must(t, co.prepareGenerators(t.Context()))

@@ -57,7 +57,8 @@ func (co *coordinator) announce(ev results.Event, text i18n.Message) {
 	}
 	live.Message = i18n.Coded("live.action", "%s %s: %s", i18n.Term(ev.What), subject, text)
 	if ev.Failed {
-		live.Kind, live.Message = results.LiveFailed, i18n.Coded("live.failed", "%s %s failed: %s", i18n.Term(ev.What), subject, text)
+		live.Kind = results.LiveFailed
+		live.Message = i18n.Coded("live.failed", "%s %s failed: %s", i18n.Term(ev.What), subject, text)
 	}
 	co.live.add(live)
 }
@@ -99,7 +100,8 @@ func (l *liveLog) markDown(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if i := slices.IndexFunc(l.nodes, func(n results.NodeState) bool { return n.Name == name }); i >= 0 {
-		l.nodes[i].Up, l.nodes[i].Role = new(false), ""
+		l.nodes[i].Up = new(false)
+		l.nodes[i].Role = ""
 	}
 }
 
@@ -107,7 +109,9 @@ func (l *liveLog) markDown(name string) {
 func (l *liveLog) take() (events []results.LiveEvent, nodes []results.NodeState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	events, nodes, l.events = l.events, slices.Clone(l.nodes), nil
+	events = l.events
+	nodes = slices.Clone(l.nodes)
+	l.events = nil
 	for _, f := range l.faults {
 		if i := slices.IndexFunc(nodes, func(n results.NodeState) bool { return n.Name == f.node }); i >= 0 && !f.undone {
 			nodes[i].Fault = f.action
@@ -139,7 +143,8 @@ func (l *liveLog) pollNodes(ctx context.Context, poll func(context.Context) []re
 		}
 		nodes := poll(ctx)
 		l.mu.Lock()
-		l.nodes, last = nodes, time.Now()
+		l.nodes = nodes
+		last = time.Now()
 		l.mu.Unlock()
 	}
 }

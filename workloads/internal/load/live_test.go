@@ -18,12 +18,15 @@ import (
 // not wait for a poll that hangs.
 func TestLiveTimeline(t *testing.T) {
 	t.Parallel()
-	tg, plan, out := newTarget(), simplePlan(10, 20*time.Second), &memorySink{}
+	tg := newTarget()
+	plan := simplePlan(10, 20*time.Second)
+	out := &memorySink{}
 	plan.Phases[0].Events = []workloads.Event{
 		{At: 1500 * ms, Pause: &workloads.Pause{Group: "billing", For: time.Second}},
 		{At: 3700 * ms, Fault: &faults.Fault{Action: faults.Kill, Target: "any master"}},
 	}
-	cfg, polls := configOf(tg, plan), 0
+	cfg := configOf(tg, plan)
+	polls := 0
 	cfg.Out = out
 	cfg.NodeStates = func(ctx context.Context) []results.NodeState {
 		polls++

@@ -74,14 +74,29 @@ func TestPlantAndFind(t *testing.T) {
 		want  func(l *results.Ledger)
 	}{
 		{"nothing", nil, "", func(*results.Ledger) {}},
-		{"losses", map[int64]anomaly{7: lose, 50: lose}, results.KindLost, func(l *results.Ledger) { l.Lost, l.Received = 20, sent-20 }},
+		{"losses", map[int64]anomaly{7: lose, 50: lose}, results.KindLost, func(l *results.Ledger) {
+			l.Lost = 20
+			l.Received = sent - 20
+		}},
 		{"duplicates", map[int64]anomaly{3: duplicate}, results.KindDuplicated, func(l *results.Ledger) { l.Duplicated = 10 }},
 		{"corruption of content", map[int64]anomaly{9: corrupt}, results.KindCorrupt, func(l *results.Ledger) { l.Corrupt = 10 }},
 		{"corruption of identity", map[int64]anomaly{9: damage}, results.KindCorrupt, func(l *results.Ledger) { l.Corrupt = 10 }},
 		{"swaps", map[int64]anomaly{11: delay}, results.KindOutOfOrder, func(l *results.Ledger) { l.OutOfOrder = 10 }},
-		{"lost acknowledgements", map[int64]anomaly{13: loseAck}, "", func(l *results.Ledger) { l.Unknown, l.Acked, l.UnknownReceived = 10, sent-10, 10 }},
-		{"rejections", map[int64]anomaly{17: reject}, "", func(l *results.Ledger) { l.Failed, l.Acked, l.Received = 10, sent-10, sent-10 }},
-		{"late flushes", map[int64]anomaly{19: flushLate}, "", func(l *results.Ledger) { l.Failed, l.Acked, l.FailedReceived = 10, sent-10, 10 }},
+		{"lost acknowledgements", map[int64]anomaly{13: loseAck}, "", func(l *results.Ledger) {
+			l.Unknown = 10
+			l.Acked = sent - 10
+			l.UnknownReceived = 10
+		}},
+		{"rejections", map[int64]anomaly{17: reject}, "", func(l *results.Ledger) {
+			l.Failed = 10
+			l.Acked = sent - 10
+			l.Received = sent - 10
+		}},
+		{"late flushes", map[int64]anomaly{19: flushLate}, "", func(l *results.Ledger) {
+			l.Failed = 10
+			l.Acked = sent - 10
+			l.FailedReceived = 10
+		}},
 		{"foreign messages", map[int64]anomaly{21: foreign}, results.KindForeign, func(l *results.Ledger) { l.Foreign = 10 }},
 		{"messages never sent", map[int64]anomaly{21: phantom}, results.KindForeign, func(l *results.Ledger) { l.Foreign = 10 }},
 		{"everything", map[int64]anomaly{2: lose, 5: duplicate, 9: corrupt, 11: delay, 13: loseAck, 17: reject, 23: foreign}, "", func(l *results.Ledger) {
@@ -90,7 +105,8 @@ func TestPlantAndFind(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			tg, plan := newTarget(), simplePlan(500, 2*time.Second)
+			tg := newTarget()
+			plan := simplePlan(500, 2*time.Second)
 			tg.plant = every(c.plant)
 			plan.Thresholds = []workloads.Threshold{{Text: "outOfOrder == 0", Metric: "outOfOrder", Cmp: "=="}}
 			run(t, configOf(tg, plan), tg, func(r *results.Run) {
@@ -105,7 +121,10 @@ func TestPlantAndFind(t *testing.T) {
 				violations := slices.DeleteFunc(slices.Clone(got.Violations), func(v results.Violation) bool {
 					return slices.Contains(results.ConsistencyChecks, v.Kind)
 				})
-				got.Violations, want.Violations, got.Groups, got.Consistency = nil, nil, nil, results.Consistency{}
+				got.Violations = nil
+				want.Violations = nil
+				got.Groups = nil
+				got.Consistency = results.Consistency{}
 				if d := cmp.Diff(want, got); d != "" {
 					t.Errorf("ledger (-want +got):\n%s", d)
 				}
@@ -128,7 +147,8 @@ func TestPlantAndFind(t *testing.T) {
 // TestViolationsAreNamed shows that a planted loss is found under its own name and place.
 func TestViolationsAreNamed(t *testing.T) {
 	t.Parallel()
-	tg, plan := newTarget(), simplePlan(100, time.Second)
+	tg := newTarget()
+	plan := simplePlan(100, time.Second)
 	plan.Producers[0].Count = 2
 	tg.plant = func(m *driver.Message) anomaly {
 		if m.Producer == 1 && m.Sequence == 20 {
@@ -162,7 +182,8 @@ func TestStallShowsInLatency(t *testing.T) {
 	}{{"slots to spare", 2000}, {"slots run out", 100}} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			tg, plan := newTarget(), simplePlan(1000, 10*time.Second)
+			tg := newTarget()
+			plan := simplePlan(1000, 10*time.Second)
 			plan.Producers[0].MaxInFlight = c.slots
 			begin := time.Time{}
 			tg.stall = func(at time.Time) time.Duration {
@@ -208,7 +229,8 @@ func checkStall(t *testing.T, r *results.Run, slots int) {
 // A stall of the generator shows in the latency from the intended time, and makes the run invalid.
 func TestLateCallsCount(t *testing.T) {
 	t.Parallel()
-	tg, plan := newTarget(), simplePlan(100, 2*time.Second)
+	tg := newTarget()
+	plan := simplePlan(100, 2*time.Second)
 	cfg := configOf(tg, plan)
 	cfg.Clock = plainClock{late: 5 * time.Millisecond}
 	run(t, cfg, tg, func(r *results.Run) {
@@ -253,7 +275,8 @@ func TestMissedByGeneratorLag(t *testing.T) {
 	}{{"generator", true, false, results.Invalid}, {"target", false, true, results.Valid}, {"both", true, true, results.Valid}} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			tg, plan := newTarget(), simplePlan(1000, 10*time.Second)
+			tg := newTarget()
+			plan := simplePlan(1000, 10*time.Second)
 			plan.Thresholds = []workloads.Threshold{windowed("rush", "p90", "<=", 10_000, "us", 250*time.Millisecond), windowed("rush", "p99.9", "<=", 10_000, "us", 0)}
 			cfg := configOf(tg, plan)
 			if c.late {
@@ -281,15 +304,18 @@ func TestMissedByGeneratorLag(t *testing.T) {
 
 func TestPointsAddUp(t *testing.T) {
 	t.Parallel()
-	tg, plan := newTarget(), simplePlan(200, 3*time.Second)
-	tg.plant, tg.lagging = every(map[int64]anomaly{5: reject, 6: loseAck}), 42
+	tg := newTarget()
+	plan := simplePlan(200, 3*time.Second)
+	tg.plant = every(map[int64]anomaly{5: reject, 6: loseAck})
+	tg.lagging = 42
 	plan.Phases = slices.Insert(plan.Phases, 0, workloads.Phase{
 		Name: "warm-up", Duration: 2 * time.Second, Warmup: true, Arrivals: plan.Phases[0].Arrivals,
 	})
 	sink := &memorySink{}
 	var last results.Snapshot
 	cfg := configOf(tg, plan)
-	cfg.Out, cfg.Progress = sink, func(s results.Snapshot) { last = s }
+	cfg.Out = sink
+	cfg.Progress = func(s results.Snapshot) { last = s }
 	run(t, cfg, tg, func(r *results.Run) {
 		var sum results.OpPoint
 		for _, p := range sink.points[:5] {
@@ -309,7 +335,8 @@ func TestPointsAddUp(t *testing.T) {
 		if a, b := sink.points[0].Phase, sink.points[4].Phase; a != "warm-up" || b != "rush" {
 			t.Errorf("phases of the points: %s … %s", a, b)
 		}
-		warm, rush := operation(t, r, "warm-up", results.OpSend), operation(t, r, "rush", results.OpSend)
+		warm := operation(t, r, "warm-up", results.OpSend)
+		rush := operation(t, r, "rush", results.OpSend)
 		if warm.Count != 392 || rush.Count != 588 || rush.Errors["SERVICE_NOT_AVAILABLE"] != 6 || rush.Errors["timeout"] != 6 {
 			t.Errorf("warm-up %+v\nrush %+v", warm, rush)
 		}
@@ -330,7 +357,8 @@ func TestPointsAddUp(t *testing.T) {
 
 func TestTagsAndGroups(t *testing.T) {
 	t.Parallel()
-	tg, plan := newTarget(), simplePlan(1000, time.Second)
+	tg := newTarget()
+	plan := simplePlan(1000, time.Second)
 	plan.Producers[0].Tags = []workloads.Tag{{Name: "paid", Weight: 1}, {Name: "open", Weight: 1}}
 	plan.Consumers = []workloads.Consumer{
 		{Name: "all", Topic: "orders", Members: 2, Tags: "*", Threads: 2},
@@ -371,7 +399,8 @@ func TestTagsAndGroups(t *testing.T) {
 
 func TestProcessingTimeIsKept(t *testing.T) {
 	t.Parallel()
-	tg, plan := newTarget(), simplePlan(100, time.Second)
+	tg := newTarget()
+	plan := simplePlan(100, time.Second)
 	plan.Consumers[0].Processing = workloads.Dist{Kind: workloads.DistFixed, A: 20_000}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		// One worker, 20 ms each: the last of 100 messages begins after 99 × 20 ms,
@@ -385,7 +414,8 @@ func TestProcessingTimeIsKept(t *testing.T) {
 
 func TestThresholds(t *testing.T) {
 	t.Parallel()
-	tg, plan := newTarget(), simplePlan(500, 4*time.Second)
+	tg := newTarget()
+	plan := simplePlan(500, 4*time.Second)
 	tg.plant = every(map[int64]anomaly{5: reject, 6: lose})
 	want := []results.Threshold{}
 	for _, c := range []struct {
@@ -424,8 +454,10 @@ func TestThresholds(t *testing.T) {
 // TestUsersDoNotSpin: when nobody can be reached, users do not use up the machine.
 func TestUsersDoNotSpin(t *testing.T) {
 	t.Parallel()
-	tg, plan := newTarget(), simplePlan(1, time.Second)
-	tg.service, tg.plant = 10*time.Microsecond, func(*driver.Message) anomaly { return unsent }
+	tg := newTarget()
+	plan := simplePlan(1, time.Second)
+	tg.service = 10 * time.Microsecond
+	tg.plant = func(*driver.Message) anomaly { return unsent }
 	plan.Phases[0].Arrivals[0] = workloads.Arrivals{Producer: "shop", Process: workloads.Closed, Concurrency: 2}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if n := operation(t, r, "rush", results.OpSend).Planned; n < 190 || n > 202 {
@@ -437,7 +469,8 @@ func TestUsersDoNotSpin(t *testing.T) {
 // Deliveries of unacknowledged messages do not offset lost ones.
 func TestLossesShowInErrorRate(t *testing.T) {
 	t.Parallel()
-	tg, plan := newTarget(), simplePlan(500, 2*time.Second)
+	tg := newTarget()
+	plan := simplePlan(500, 2*time.Second)
 	tg.plant = every(map[int64]anomaly{2: lose, 13: loseAck, 19: flushLate})
 	plan.Thresholds = []workloads.Threshold{{Text: "receive.errorRate <= 0%", Op: results.OpReceive, Metric: "errorRate", Cmp: "<=", Unit: "ratio"}}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
@@ -453,9 +486,11 @@ func TestRunWithoutAdmin(t *testing.T) {
 	tg := newTarget()
 	tg.plant = every(map[int64]anomaly{7: reject})
 	cfg := configOf(tg, simplePlan(100, 2*time.Second))
-	cfg.Driver, cfg.Admin = struct{ driver.Driver }{tg}, nil
+	cfg.Driver = struct{ driver.Driver }{tg}
+	cfg.Admin = nil
 	run(t, cfg, tg, func(r *results.Run) {
-		l, errs := r.Ledger, operation(t, r, "rush", results.OpSend).Errors
+		l := r.Ledger
+		errs := operation(t, r, "rush", results.OpSend).Errors
 		if r.Verdict.Status != results.Valid || l.Sent != 200 || l.Received != l.Acked || l.Lost+l.Left != 0 {
 			t.Errorf("verdict %+v, ledger %+v", r.Verdict, l)
 		}
@@ -468,7 +503,8 @@ func TestRunWithoutAdmin(t *testing.T) {
 func TestPlanNeedsAdmin(t *testing.T) {
 	t.Parallel()
 	cfg := configOf(newTarget(), simplePlan(100, time.Second))
-	cfg.Admin, cfg.Plan.Phases[0].Events = nil, []workloads.Event{{Rewind: &workloads.Rewind{Group: "billing", First: true}}}
+	cfg.Admin = nil
+	cfg.Plan.Phases[0].Events = []workloads.Event{{Rewind: &workloads.Rewind{Group: "billing", First: true}}}
 	if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "needs rewinds") {
 		t.Errorf("got %v", err)
 	}

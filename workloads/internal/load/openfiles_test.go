@@ -40,7 +40,8 @@ func (u unconnectedTarget) NewProducer(ctx context.Context, cfg driver.ProducerC
 	done := cfg.Done
 	cfg.Done = func(m *driver.Message, r driver.Result) {
 		if r.Outcome == driver.Unsent {
-			r.Broker, r.Remark = "broker-a", u.remark
+			r.Broker = "broker-a"
+			r.Remark = u.remark
 		}
 		done(m, r)
 	}

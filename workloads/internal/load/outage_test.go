@@ -52,10 +52,13 @@ thresholds: [outage.max <= 2s, outage.consumers.count == 1]
 	for _, generators := range []int{0, 2} {
 		synctest.Test(t, func(t *testing.T) {
 			tg := newTarget()
-			cfg, broker := configOf(tg, parsePlan(t, text)), movingMaster{&deletedPod{fakeAdmin: fakeAdmin{t: tg}}, time.Now()}
+			cfg := configOf(tg, parsePlan(t, text))
+			broker := movingMaster{&deletedPod{fakeAdmin: fakeAdmin{t: tg}}, time.Now()}
 			ended, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
-			tg.plant, cfg.Admin, cfg.EndLoad = broker.plant, broker, ended
+			tg.plant = broker.plant
+			cfg.Admin = broker
+			cfg.EndLoad = ended
 			r, err := Run(t.Context(), (&testFleet{size: generators}).serve(t, cfg))
 			if err != nil || len(r.Outages) != 2 {
 				t.Fatalf("%v, %+v", err, r)

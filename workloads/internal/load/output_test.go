@@ -33,7 +33,8 @@ consumers: {c: }
 phases: {load: {duration: 20s, arrivals: 100/s}}
 thresholds: [{threshold: send.p90 <= 500ms per 1s, abortOnFail: true}]`))
 
-	sink, shown := &stalledSink{stall: time.Hour}, 0
+	sink := &stalledSink{stall: time.Hour}
+	shown := 0
 	cfg.Out = sink
 	cfg.Progress = func(results.Snapshot) {
 		time.Sleep(time.Hour)
@@ -52,7 +53,8 @@ thresholds: [{threshold: send.p90 <= 500ms per 1s, abortOnFail: true}]`))
 
 func TestStalledDisplayIsToldWhatItMissed(t *testing.T) {
 	t.Parallel()
-	tg, sink := newTarget(), new(memorySink)
+	tg := newTarget()
+	sink := new(memorySink)
 	cfg := configOf(tg, simplePlan(10, 2*time.Second))
 	cfg.Plan.Limits.Interval = 10 * ms
 	cfg.Out = sink
@@ -75,7 +77,8 @@ func TestStalledDisplayIsToldWhatItMissed(t *testing.T) {
 // The files have no gap, and memory stays bounded, so a disk that stalls for too long ends the run.
 func TestStalledDiskEndsTheRun(t *testing.T) {
 	t.Parallel()
-	tg, sink := newTarget(), &stalledSink{stall: time.Hour}
+	tg := newTarget()
+	sink := &stalledSink{stall: time.Hour}
 	cfg := configOf(tg, simplePlan(10, time.Minute))
 	cfg.Plan.Limits.Interval = 10 * ms
 	cfg.Out = sink

@@ -41,7 +41,8 @@ func (p copyingProducer) Send(m *driver.Message) {
 	}
 	p.c.mu.Unlock()
 	own := *m
-	own.Body, own.Token = slices.Clone(m.Body), m
+	own.Body = slices.Clone(m.Body)
+	own.Token = m
 	own.Key = strings.Clone(m.Key)
 	p.Producer.Send(&own)
 }

@@ -33,7 +33,8 @@ func PossibleMetrics(plan *workloads.Plan, wanted string) (all []results.Metric)
 
 // metricPrefixes returns what can precede the name of a metric in a run of the plan, such as "rush.send.".
 func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
-	producers, consumers := []string{""}, []string{""}
+	producers := []string{""}
+	consumers := []string{""}
 	for _, p := range plan.Producers {
 		producers = append(producers, p.Name+".")
 	}

@@ -148,7 +148,8 @@ func (r *replication) add(s driver.Slave, now time.Time, measured bool) {
 	}
 	switch {
 	case r.from.IsZero() && s.Behind >= farBehind:
-		r.from, r.first = now, s.Confirmed
+		r.from = now
+		r.first = s.Confirmed
 	case !r.from.IsZero() && s.Behind < caughtUpBelow:
 		if n := s.Confirmed - r.first; n > r.longest.Bytes {
 			r.longest = results.CaughtUp{Bytes: n, Millis: now.Sub(r.from).Milliseconds()}
@@ -161,12 +162,14 @@ func (r *replication) add(s driver.Slave, now time.Time, measured bool) {
 func (r *replicaPoller) take() (highest, mean map[string]int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	highest, mean = map[string]int64{}, map[string]int64{}
+	highest = map[string]int64{}
+	mean = map[string]int64{}
 	for broker, lags := range r.lags {
 		for _, n := range lags {
 			mean[broker] += n
 		}
-		highest[broker], mean[broker] = slices.Max(lags), mean[broker]/int64(len(lags))
+		highest[broker] = slices.Max(lags)
+		mean[broker] = mean[broker] / int64(len(lags))
 	}
 	clear(r.lags)
 	return highest, mean

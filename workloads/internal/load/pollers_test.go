@@ -41,7 +41,8 @@ func TestReplicationSampleRate(t *testing.T) {
 		tg := newTarget()
 		tg.slaves = func() map[string]driver.Slave { return map[string]driver.Slave{"a": {}} }
 		cfg := configOf(tg, simplePlan(10, time.Minute))
-		cfg.External, cfg.Plan.Thresholds = true, []workloads.Threshold{{Metric: metric, Cmp: "<=", Value: 1e6}}
+		cfg.External = true
+		cfg.Plan.Thresholds = []workloads.Threshold{{Metric: metric, Cmp: "<=", Value: 1e6}}
 		run(t, cfg, tg, func(r *results.Run) {
 			if got := r.Replication[0].Samples; got < 40*perSecond || got > 90*perSecond {
 				t.Errorf("with a threshold on %s: %d samples in a minute, want about %d", metric, got, 60*perSecond)
@@ -95,9 +96,11 @@ func TestLagAtItsPeak(t *testing.T) {
 		"members": {At: 2200 * ms, Members: map[string]int{"billing": 2}},
 		"pause":   {At: 200 * ms, Pause: &workloads.Pause{Group: "billing", For: 2 * time.Second}},
 	} {
-		tg, plan := newTarget(), simplePlan(10, 5*time.Second)
+		tg := newTarget()
+		plan := simplePlan(10, 5*time.Second)
 		plan.Phases[0].Events = []workloads.Event{resume}
-		cfg, admin := configOf(tg, plan), peakingAdmin{fakeAdmin{t: tg}, new(atomic.Pointer[time.Time])}
+		cfg := configOf(tg, plan)
+		admin := peakingAdmin{fakeAdmin{t: tg}, new(atomic.Pointer[time.Time])}
 		var lags []int64
 		cfg.Admin, cfg.Progress = admin, func(s results.Snapshot) {
 			admin.peak.Store(new(time.Now().Add(2200*ms - s.Elapsed)))
@@ -115,9 +118,11 @@ func TestLagAtItsPeak(t *testing.T) {
 func TestLagOfManyGroups(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		tg, plan := newTarget(), simplePlan(10, time.Second)
+		tg := newTarget()
+		plan := simplePlan(10, time.Second)
 		plan.Consumers = append(plan.Consumers, workloads.Consumer{Name: "audit", Topic: "orders"})
-		tg.hangingGroup, tg.lagging = "billing", 7
+		tg.hangingGroup = "billing"
+		tg.lagging = 7
 		l := newLagPoller(fakeAdmin{tg}, layout.New(layout.Config{Plan: plan}))
 		l.poll(context.Background())
 		if d := cmp.Diff(map[string]int64{"billing": unknownLag, "audit": 7}, l.take()); d != "" {

@@ -52,7 +52,8 @@ func (co *coordinator) preflight(ctx context.Context) error {
 		for _, topic := range co.topicsToCheck(g.spec.Topic) {
 			c := g.config()
 			c.Instance = "check" + co.layout.RunMark() // a check may have to join the group
-			c.Topic, c.TopicCount = topic, 0
+			c.Topic = topic
+			c.TopicCount = 0
 			check(i18n.Sprintf("consumer group"), c.Group, topic, func() error { return co.cfg.Preflight.CheckReceive(ctx, c) })
 		}
 	}

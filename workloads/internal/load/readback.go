@@ -439,7 +439,9 @@ func (co *coordinator) locateMissing(ctx context.Context, producer int, seq int6
 	sender := co.generators[producer/co.layout.Producers()]
 	// If the generator does not know the location, the ledger's location is kept.
 	if at, _ := sender.Locate(ctx, generator.MessageID{Producer: producer, Sequence: seq}); at != nil {
-		m.Broker, m.Queue, m.Offset = at.Queue.Broker, int(at.Queue.ID), at.Offset
+		m.Broker = at.Queue.Broker
+		m.Queue = int(at.Queue.ID)
+		m.Offset = at.Offset
 		if co.layout.Topics[co.groupOfProducer(producer).Topic].Count > 0 {
 			m.TopicIndex = &at.TopicIndex
 		}

@@ -29,7 +29,8 @@ func TestFaultsWithinFaults(t *testing.T) {
 	var ended, faulted []string
 	_, listed := d.results()
 	for i, f := range d.faults {
-		ended, faulted = append(ended, f.Action), append(faulted, listed[i].Action)
+		ended = append(ended, f.Action)
+		faulted = append(faulted, listed[i].Action)
 	}
 	if ended[0] != "kill" || ended[1] != "partition" || faulted[0] != "partition" || faulted[1] != "kill" {
 		t.Errorf("over %v, faulted %v", ended, faulted)
@@ -80,10 +81,12 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 	}{{faults.Kill, 0, 1, new(int64(1))}, {faults.Kill, 1, 0, nil}, {faults.Corrupt, 1, 1, new(int64(1))}} {
 		minOffset, want := c.minOffset, c.want
 		cfg := configOf(newTarget(), simplePlan(1, time.Second))
-		cfg.Admin, cfg.Plan.Phases[0].Events = trimmedTopic{min: minOffset}, []workloads.Event{{Fault: &faults.Fault{Action: c.action}}}
+		cfg.Admin = trimmedTopic{min: minOffset}
+		cfg.Plan.Phases[0].Events = []workloads.Event{{Fault: &faults.Fault{Action: c.action}}}
 		co := idleCoordinator(t, cfg)
 		co.layout.Run = 1
-		l, j := ledger.New(co.layout.LedgerConfig()), ledger.NewJournal(co.layout.LedgerConfig())
+		l := ledger.New(co.layout.LedgerConfig())
+		j := ledger.NewJournal(co.layout.LedgerConfig())
 		co.collector.ledger = l
 		for seq := range int64(2) {
 			m := &driver.Message{Sequence: seq, Body: make([]byte, payload.IdentitySize)}

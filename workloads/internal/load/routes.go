@@ -39,7 +39,8 @@ func (co *coordinator) watchRoute(ctx context.Context) {
 	if co.admin.routes == nil || len(co.plan.Producers) == 0 {
 		return
 	}
-	r, topic := &co.route, co.layout.Topics[co.plan.Producers[0].Topic].Names[0]
+	r := &co.route
+	topic := co.layout.Topics[co.plan.Producers[0].Topic].Names[0]
 	var since time.Duration
 	for pause, failing := time.Duration(0), false; clock.Sleep(pause, ctx.Done()); pause = routePollInterval {
 		poll, cancel := context.WithTimeout(ctx, routeTimeout)
@@ -53,9 +54,11 @@ func (co *coordinator) watchRoute(ctx context.Context) {
 			continue
 		}
 		if r.last == nil {
-			r.masters, r.last = masters, map[string]string{}
+			r.masters = masters
+			r.last = map[string]string{}
 		}
-		at, earlier := co.clock.Elapsed(), maps.Clone(r.last)
+		at := co.clock.Elapsed()
+		earlier := maps.Clone(r.last)
 		maps.Copy(r.last, masters)
 		for _, broker := range slices.Sorted(maps.Keys(r.last)) {
 			if before, after := r.masters[broker], masters[broker]; before != after {
@@ -63,7 +66,8 @@ func (co *coordinator) watchRoute(ctx context.Context) {
 				co.announceRoute(at, broker, earlier[broker], after)
 			}
 		}
-		r.masters, since = masters, at
+		r.masters = masters
+		since = at
 	}
 }
 
@@ -78,7 +82,9 @@ func (co *coordinator) announceRoute(at time.Duration, broker, last, master stri
 	case master == last || last == "":
 		live.Message = i18n.Coded("route.joined", "%s has joined the route with master %s", broker, node)
 	default:
-		ev.What, live.Kind, live.Subject = "master", results.LiveElected, node
+		ev.What = "master"
+		live.Kind = results.LiveElected
+		live.Subject = node
 		live.Message = i18n.Coded("live.master", "%s is the new master of %s", node, broker)
 	}
 	co.live.addObserved(live)

@@ -221,13 +221,15 @@ func (co *coordinator) createGroup(ctx context.Context, g *consumerGroup) error 
 	if co.admin.provisioner == nil {
 		return nil
 	}
-	c, name := g.spec, g.name()
+	c := g.spec
+	name := g.name()
 	exists, err := co.admin.provisioner.CreateGroup(ctx, driver.GroupConfig{
 		Name: name, RetryMax: c.MaxReconsume, Broadcast: c.Broadcast, Orderly: c.Mode == workloads.Orderly,
 		Topics: co.layout.Topics[c.Topic].Names, Tags: c.Tags, SQL: c.SQL,
 	})
 	if !exists {
-		co.created.groups, g.sharing.consumable = append(co.created.groups, name), true
+		co.created.groups = append(co.created.groups, name)
+		g.sharing.consumable = true
 	}
 	if err != nil {
 		return i18n.Errorf("creating consumer group %s: %w", name, err)

@@ -71,7 +71,8 @@ func TestIsolation(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			tg := newTarget()
-			tg.topics[topic], tg.topics[group] = c.exists, c.exists
+			tg.topics[topic] = c.exists
+			tg.topics[group] = c.exists
 			cfg := configOf(tg, simplePlan(10, time.Second))
 			cfg.Isolate = c.isolate
 			run(t, cfg, tg, func(r *results.Run) {
@@ -91,7 +92,8 @@ func TestPopRetryTopicsAreDeleted(t *testing.T) {
 	t.Parallel()
 	tg := newTarget()
 	cfg := configOf(tg, simplePlan(10, time.Second))
-	cfg.Isolate, cfg.Plan.Consumers[0].Mode = true, workloads.Pop
+	cfg.Isolate = true
+	cfg.Plan.Consumers[0].Mode = workloads.Pop
 	run(t, cfg, tg, func(*results.Run) {
 		for _, between := range []string{"_", "+"} {
 			want := "delete topic %RETRY%rmqbench-billing-" + cfg.RunID + between + "rmqbench-orders-" + cfg.RunID
@@ -136,7 +138,8 @@ func TestReachingTheTarget(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				tg := newTarget()
-				tg.unregistered, tg.unreachable = c.pings, c.err
+				tg.unregistered = c.pings
+				tg.unreachable = c.err
 				begin := time.Now()
 				_, err := Run(context.Background(), configOf(tg, simplePlan(10, time.Second)))
 				if (err == nil) != (c.failure == "") || err != nil && err.Error() != c.failure {
@@ -184,14 +187,17 @@ func TestSetupAwaitsReplicas(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				fake, plan, begin := newTarget(), simplePlan(50, 10*time.Second), time.Now()
+				fake := newTarget()
+				plan := simplePlan(50, 10*time.Second)
+				begin := time.Now()
 				plan.Phases[0].Events = []workloads.Event{{At: 5 * time.Second, Fault: &faults.Fault{Action: faults.Kill, Target: "master of broker-a"}}}
 				group := lateFollowers{fakeAdmin: fakeAdmin{t: fake}, copies: map[string]time.Time{}}
 				for addr, after := range tt.copies {
 					group.copies[addr] = begin.Add(after)
 				}
 				cfg := configOf(fake, plan)
-				cfg.Admin, cfg.Faults = group, group
+				cfg.Admin = group
+				cfg.Faults = group
 				err := idleCoordinator(t, cfg).setup(t.Context())
 				if took := time.Since(begin); took < tt.want || took > tt.want+time.Second {
 					t.Errorf("the setup took %s, want %s", took, tt.want)

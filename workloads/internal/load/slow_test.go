@@ -99,7 +99,8 @@ phases: {top: {duration: 10s, arrivals: max}, calm: {duration: 1s, arrivals: 5/s
 		var windows []results.SendWindow
 		cfg.Progress = func(s results.Snapshot) { windows = append(windows, s.Point.Samples.SendWindows...) }
 		run(t, cfg, tg, func(r *results.Run) {
-			send, calm := operation(t, r, "top", "send"), operation(t, r, "calm", "send")
+			send := operation(t, r, "top", "send")
+			calm := operation(t, r, "calm", "send")
 			failed := send.Planned - send.Count
 			if send.Rate < 0.85*c.want || send.Rate > 1.02*c.want || failed > send.Count/100 || calm.Count != 5 {
 				t.Errorf("%s: %.0f/s with %d errors, want %.0f/s; then %d", name, send.Rate, failed, c.want, calm.Count)
@@ -117,7 +118,8 @@ phases: {top: {duration: 10s, arrivals: max}, calm: {duration: 1s, arrivals: 5/s
 // A stall of half a second is small over ten seconds, and large in its own window.
 func TestWindowsFindTheStall(t *testing.T) {
 	t.Parallel()
-	tg, plan := newTarget(), simplePlan(1000, 10*time.Second)
+	tg := newTarget()
+	plan := simplePlan(1000, 10*time.Second)
 	begin := time.Time{}
 	tg.stall = func(at time.Time) time.Duration {
 		if begin.IsZero() {

@@ -76,7 +76,8 @@ func TestThroughputByCompletionTime(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			text := fmt.Sprintf("%s\nthresholds: [%s]", c.workload, strings.Join(append(c.pass, c.fail...), ", "))
-			tg, plan := newTarget(), parsePlan(t, text)
+			tg := newTarget()
+			plan := parsePlan(t, text)
 			plan.Producers[0].MaxInFlight = 4096
 			if c.limit > 0 {
 				tg.throttle(c.limit)
@@ -117,7 +118,8 @@ func TestProducerGroupsAreStaggered(t *testing.T) {
 	} {
 		plan := &workloads.Plan{Phases: []workloads.Phase{{Duration: time.Second}, {Duration: 2 * time.Second}}}
 		for g := range groups {
-			producer, rate := fmt.Sprint("p", g), []workloads.RatePoint{{PerSecond: 2 * float64(c.batch)}}
+			producer := fmt.Sprint("p", g)
+			rate := []workloads.RatePoint{{PerSecond: 2 * float64(c.batch)}}
 			plan.Producers = append(plan.Producers, workloads.Producer{Name: producer, Batch: c.batch})
 			for i, process := range []workloads.Process{c.before, workloads.Constant} {
 				if g >= c.firstGroup {
@@ -161,7 +163,8 @@ func TestClosedLoopUsersAreStaggered(t *testing.T) {
 		}
 		plan := parsePlan(t, fmt.Sprintf("producers: {%s}\nphases: {load: {duration: 2s, arrivals: {%s}}}\nlimits: {interval: 100ms}",
 			strings.Join(producers, ", "), strings.Join(arrivals, ", ")))
-		tg, sink := newTarget(), new(memorySink)
+		tg := newTarget()
+		sink := new(memorySink)
 		cfg := configOf(tg, plan)
 		cfg.Out = sink
 		run(t, cfg, tg, func(*results.Run) {

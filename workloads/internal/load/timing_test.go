@@ -11,7 +11,8 @@ import (
 // The target delivers delayed messages at once. That is a finding only if the run knows when they were due.
 func TestEarlyNeedsKnownTiming(t *testing.T) {
 	t.Parallel()
-	level, timer := workloads.Delay{Share: 1, Level: 1}, workloads.Delay{Share: 1, After: workloads.Dist{Kind: workloads.DistFixed, A: 1e6}}
+	level := workloads.Delay{Share: 1, Level: 1}
+	timer := workloads.Delay{Share: 1, After: workloads.Dist{Kind: workloads.DistFixed, A: 1e6}}
 	for name, c := range map[string]struct {
 		delay       workloads.Delay
 		table, want string
@@ -25,11 +26,14 @@ func TestEarlyNeedsKnownTiming(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			tg, plan := newTarget(), simplePlan(100, time.Second)
+			tg := newTarget()
+			plan := simplePlan(100, time.Second)
 			plan.Producers[0].Delay = c.delay
 			plan.Thresholds = []workloads.Threshold{{Text: "early == 0", Metric: results.KindEarly, Cmp: "=="}}
 			cfg := configOf(tg, plan)
-			cfg.Admin, cfg.External, cfg.Broker = nil, c.external, map[string]string{"messageDelayLevel": c.table}
+			cfg.Admin = nil
+			cfg.External = c.external
+			cfg.Broker = map[string]string{"messageDelayLevel": c.table}
 			run(t, cfg, tg, func(r *results.Run) {
 				if got := r.Thresholds[0]; got.Actual != c.want || got.Passed || r.Ledger.Early != c.early || r.Verdict.Status != results.Valid {
 					t.Errorf("%d early, %+v, %+v", r.Ledger.Early, got, r.Verdict)

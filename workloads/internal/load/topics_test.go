@@ -75,7 +75,8 @@ func TestTopicCount(t *testing.T) {
 			admin := &inspectingAdmin{
 				Admin: cfg.Admin.(*wire.Admin), queues: map[string]map[driver.Queue]int{}, topics: map[string]map[string]bool{},
 			}
-			cfg.Admin, cfg.RunID = admin, "run"
+			cfg.Admin = admin
+			cfg.RunID = "run"
 			r, err := load.Run(t.Context(), cfg)
 			if err != nil {
 				t.Fatal(err)

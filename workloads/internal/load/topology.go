@@ -63,11 +63,13 @@ func (s *samplers) addNodeSamples(p *results.Point) {
 	}
 	switch {
 	case !s.topologyRecorded: // the first point has the topology from before the load, as the reference for later changes
-		p.Samples.Topology, s.topologyRecorded = s.topology, true
+		p.Samples.Topology = s.topology
+		s.topologyRecorded = true
 	case !reflect.DeepEqual(&t, s.topology):
 		for _, f := range diagnosis.OfTopology(s.topology, &t) {
 			p.Events = append(p.Events, results.LiveEvent{AtMillis: p.EndMillis, Kind: results.LiveFinding, Subject: f.Where, Message: f.Message()})
 		}
-		s.topology, p.Samples.Topology = &t, &t
+		s.topology = &t
+		p.Samples.Topology = &t
 	}
 }

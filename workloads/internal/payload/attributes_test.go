@@ -48,7 +48,9 @@ func fullProducer() workloads.Producer {
 func TestFlow(t *testing.T) {
 	t.Parallel()
 	p := fullProducer()
-	g, next, at := generatorOf(p, 1), map[string]int{}, map[string]int{}
+	g := generatorOf(p, 1)
+	next := map[string]int{}
+	at := map[string]int{}
 	var m driver.Message
 	const messages = 400
 	whole := 0
@@ -63,7 +65,8 @@ func TestFlow(t *testing.T) {
 			t.Fatalf("message %d is step %d of %s, whose next was %d; %d messages after the last", i, step, m.Key, was, i-at[m.Key])
 		}
 		key := strings.Clone(m.Key)
-		next[key], at[key] = step+1, i
+		next[key] = step + 1
+		at[key] = i
 		if step == 3 && i >= 3*21 {
 			whole++
 		}
@@ -85,7 +88,8 @@ func TestFlow(t *testing.T) {
 func TestProperties(t *testing.T) {
 	t.Parallel()
 	const draws = 50_000
-	g, counts := generatorOf(fullProducer(), 1), map[string]int{}
+	g := generatorOf(fullProducer(), 1)
+	counts := map[string]int{}
 	var m driver.Message
 	weight := 0.
 	for i := range int64(draws) {
@@ -116,7 +120,8 @@ func TestProperties(t *testing.T) {
 func TestTransactions(t *testing.T) {
 	t.Parallel()
 	const draws = 50_000
-	g, counts := generatorOf(fullProducer(), 1), map[[2]driver.TxAction]int{}
+	g := generatorOf(fullProducer(), 1)
+	counts := map[[2]driver.TxAction]int{}
 	var m driver.Message
 	out := 0
 	for i := range int64(draws) {
@@ -151,7 +156,8 @@ func TestDelays(t *testing.T) {
 	t.Parallel()
 	const draws = 20_000
 	p := fullProducer()
-	g, late := generatorOf(p, 1), 0
+	g := generatorOf(p, 1)
+	late := 0
 	m := driver.Message{Intended: time.Unix(1_800_000_000, 123_456_789)}
 	for i := range int64(draws) {
 		g.Fill(&m, i, 1)
@@ -191,12 +197,14 @@ func TestBatchItems(t *testing.T) {
 	t.Parallel()
 	p := fullProducer()
 	p.Batch = 3
-	g, one := generatorOf(p, 1), generatorOf(p, 1)
+	g := generatorOf(p, 1)
+	one := generatorOf(p, 1)
 	var m, single driver.Message
 	g.Fill(&m, 0, 3)
 	g.Fill(&m, 0, 1) // the batch's arrays survive
 	for _, index := range []int64{0, 3, 300} {
-		m.Producer, m.Sequence = 2, index
+		m.Producer = 2
+		m.Sequence = index
 		g.Fill(&m, index, 3)
 		if m.Messages() != 3 || len(m.Body) != 0 || m.Key != "" || m.Tag != "" || len(m.Properties) != 0 {
 			t.Errorf("a batch is %+v", m)
@@ -234,7 +242,8 @@ func TestFileContent(t *testing.T) {
 		data[i] = byte(i)
 	}
 	p := workloads.Producer{Size: fixed(1000), Content: workloads.Content{Kind: workloads.ContentFile, Data: data}}
-	g, starts := generatorOf(p, 1), map[int]bool{}
+	g := generatorOf(p, 1)
+	starts := map[int]bool{}
 	endless := bytes.Repeat(data, 6)
 	var m driver.Message
 	for i := range int64(2000) {
@@ -263,11 +272,13 @@ func TestEmpirical(t *testing.T) {
 	t.Parallel()
 	const draws = 100_000
 	values := []workloads.Weighted{{Value: 64, Weight: 0}, {Value: 100, Weight: 6}, {Value: 5000, Weight: 3}, {Value: 200, Weight: 1}, {Value: 7, Weight: 0}}
-	s, counts := random.NewSampler(workloads.Dist{Kind: workloads.DistEmpirical, Values: values}, 3), map[float64]float64{}
+	s := random.NewSampler(workloads.Dist{Kind: workloads.DistEmpirical, Values: values}, 3)
+	counts := map[float64]float64{}
 	for range draws {
 		counts[s.Next()]++
 	}
-	got, want := []float64{counts[100], counts[5000], counts[200]}, []float64{.6 * draws, .3 * draws, .1 * draws}
+	got := []float64{counts[100], counts[5000], counts[200]}
+	want := []float64{.6 * draws, .3 * draws, .1 * draws}
 	if chi, limit := chiSquare(got, want); chi > limit || len(counts) != 3 {
 		t.Errorf("drew %v: chi-square is %.1f, limit %.1f", counts, chi, limit)
 	}
@@ -283,7 +294,11 @@ func TestKeyOfAMessage(t *testing.T) {
 	for _, kind := range []workloads.KeyKind{workloads.KeyNone, workloads.KeyUniform, workloads.KeyZipf, workloads.KeySequential, workloads.KeyFlow} {
 		p := fullProducer()
 		p.Tags = everything().Tags
-		p.Keys.Kind, p.Keys.Count, p.Keys.S, p.Ordered, p.Count = kind, 1000, 1.1, true, 4
+		p.Keys.Kind = kind
+		p.Keys.Count = 1000
+		p.Keys.S = 1.1
+		p.Ordered = true
+		p.Count = 4
 		g := generatorOf(p, 1)
 		owners := make([]int, p.Count)
 		var m driver.Message

@@ -86,7 +86,8 @@ func NewGenerator(plan *workloads.Plan, g int) *Generator {
 func pickerOfTags(tags []workloads.Tag) (names []string, _ random.Picker) {
 	var weights []float64
 	for _, t := range tags {
-		names, weights = append(names, t.Name), append(weights, t.Weight)
+		names = append(names, t.Name)
+		weights = append(weights, t.Weight)
 	}
 	return names, random.NewPicker(weights)
 }
@@ -104,7 +105,11 @@ func (g *Generator) Fill(m *driver.Message, index int64, n int) {
 	g.setDelivery(m, index)
 	one := driver.Item{Body: m.Body, Properties: m.Properties}
 	g.fillItem(&one, index)
-	m.Body, m.Key, m.Tag, m.Properties, m.Batch = one.Body, one.Key, one.Tag, one.Properties, m.Batch[:0]
+	m.Body = one.Body
+	m.Key = one.Key
+	m.Tag = one.Tag
+	m.Properties = one.Properties
+	m.Batch = m.Batch[:0]
 }
 
 // FillBatch is Fill for a batch that leaves at m.Intended, and whose n messages arrived earlier. item returns the index of
@@ -112,7 +117,10 @@ func (g *Generator) Fill(m *driver.Message, index int64, n int) {
 func (g *Generator) FillBatch(m *driver.Message, n int, item func(i int) (index int64, waited time.Duration)) {
 	first, _ := item(0)
 	g.setDelivery(m, first)
-	m.Body, m.Key, m.Tag, m.Properties = m.Body[:0], "", "", m.Properties[:0]
+	m.Body = m.Body[:0]
+	m.Key = ""
+	m.Tag = ""
+	m.Properties = m.Properties[:0]
 	m.Batch = slices.Grow(m.Batch[:0], n)[:n] // items that it had before keep their arrays
 	for i := range m.Batch {
 		index, waited := item(i)
@@ -181,7 +189,8 @@ func (g *Generator) fillItem(it *driver.Item, index int64) {
 	}
 	g.scratch = g.key.append(g.scratch[:0], &s, index)
 	b := it.Body[:0]
-	it.Properties, it.Waited = it.Properties[:0], 0
+	it.Properties = it.Properties[:0]
+	it.Waited = 0
 	switch {
 	case g.group.Content.Records != nil:
 		b = g.appendRecord(it, b, index)
@@ -209,7 +218,8 @@ func (g *Generator) fillItem(it *driver.Item, index int64) {
 // appendRecord appends the body of a captured message. It also gives the message the record's key, tag and properties.
 func (g *Generator) appendRecord(it *driver.Item, b []byte, index int64) []byte {
 	r := g.record(index)
-	g.scratch, it.Tag = append(g.scratch, r.Key...), cmp.Or(r.Tag, it.Tag)
+	g.scratch = append(g.scratch, r.Key...)
+	it.Tag = cmp.Or(r.Tag, it.Tag)
 	for _, p := range r.Properties {
 		it.Properties = append(it.Properties, driver.Property{Name: p.Name, Value: p.Value})
 	}
@@ -243,18 +253,23 @@ func aliasString(b []byte) string { return unsafe.String(unsafe.SliceData(b), le
 func (g *Generator) placeholders(index int64, step string) placeholders {
 	v := placeholders{key: g.scratch, step: step, intended: g.intended}
 	if number := index / g.batch; g.group.Ordered {
-		v.producer, v.sequence = int64(g.Owner(aliasString(g.scratch))), index
+		v.producer = int64(g.Owner(aliasString(g.scratch)))
+		v.sequence = index
 	} else {
-		v.producer, v.sequence = number%g.count, number/g.count*g.batch+index%g.batch
+		v.producer = number % g.count
+		v.sequence = number/g.count*g.batch + index%g.batch
 	}
 	return v
 }
 
 // setDelivery sets what decides when and whether a message is delivered.
 func (g *Generator) setDelivery(m *driver.Message, index int64) {
-	m.Request, m.OneWay = g.group.Request, g.group.OneWay
-	m.DelayLevel, m.DeliverAt = 0, time.Time{}
-	m.Transaction, m.Check = driver.TxNone, driver.TxNone
+	m.Request = g.group.Request
+	m.OneWay = g.group.OneWay
+	m.DelayLevel = 0
+	m.DeliverAt = time.Time{}
+	m.Transaction = driver.TxNone
+	m.Check = driver.TxNone
 	s := g.attributes.Sub(uint64(index)).Sub(1)
 	if g.group.Delay.Share > 0 && s.Uniform() < g.group.Delay.Share {
 		m.DelayLevel = int32(g.group.Delay.Level)
@@ -270,7 +285,8 @@ func (g *Generator) setDelivery(m *driver.Message, index int64) {
 		m.Transaction, m.Check = g.drawTransaction(&s)
 	}
 	priority := g.priority.Pick(&s)
-	m.HasPriority, m.Priority = priority >= 0, uint8(max(0, priority))
+	m.HasPriority = priority >= 0
+	m.Priority = uint8(max(0, priority))
 }
 
 // drawTransaction draws how a transaction ends, and the response to the broker's check.
@@ -376,7 +392,8 @@ const maxPooledBody = 16 << 10
 
 // randomPool is larger than deflate's window.
 var randomPool = sync.OnceValue(func() []byte {
-	pool, s := make([]byte, 64<<10), random.NewStream(random.PurposePadding)
+	pool := make([]byte, 64<<10)
+	s := random.NewStream(random.PurposePadding)
 	fillRandom(pool, &s)
 	return pool
 })

@@ -48,9 +48,11 @@ func TestMessagesArePure(t *testing.T) {
 }
 
 func messagesArePure(t *testing.T, p workloads.Producer) {
-	one, other := generatorOf(p, 1), generatorOf(p, 1)
+	one := generatorOf(p, 1)
+	other := generatorOf(p, 1)
 	at := time.Unix(1_800_000_000, 0)
-	m, n := driver.Message{Intended: at}, driver.Message{Intended: at}
+	m := driver.Message{Intended: at}
+	n := driver.Message{Intended: at}
 	for i := range int64(500) {
 		one.Fill(&m, i, 1)
 		other.Fill(&n, 499-i, 1)
@@ -77,7 +79,8 @@ func TestMessagesArePinned(t *testing.T) {
 		{workloads.ContentRandom, "713 8da8d74c sku-0 a"},
 		{workloads.ContentCompressible, "713 fcd633c2 sku-0 a"},
 	} {
-		p.Content.Kind, p.Content.Ratio = c.kind, .5
+		p.Content.Kind = c.kind
+		p.Content.Ratio = .5
 		var m driver.Message
 		g := generatorOf(p, 1)
 		g.Fill(&m, 8, 1)
@@ -90,7 +93,8 @@ func TestMessagesArePinned(t *testing.T) {
 func TestFillAllocatesNothing(t *testing.T) {
 	p := everything()
 	for _, kind := range []workloads.ContentKind{workloads.ContentJSON, workloads.ContentRandom, workloads.ContentCompressible, workloads.ContentZero} {
-		p.Content.Kind, p.Content.Ratio = kind, .5
+		p.Content.Kind = kind
+		p.Content.Ratio = .5
 		g := generatorOf(p, 1)
 		m := driver.Message{Body: make([]byte, 0, 16<<10)}
 		i := int64(0)
@@ -185,12 +189,15 @@ func TestCompressible(t *testing.T) {
 				continue // the identity alone takes more
 			}
 			p := workloads.Producer{Size: fixed(float64(size)), Content: workloads.Content{Kind: workloads.ContentCompressible, Ratio: ratio}}
-			g, in, out := generatorOf(p, 1), 0, 0
+			g := generatorOf(p, 1)
+			in := 0
+			out := 0
 			var m driver.Message
 			for i := range int64(3) {
 				g.Fill(&m, i, 1)
 				Stamp(m.Body, Identity{Run: 0x1234567812345678, Sequence: i, Intended: 1_800_000_000_123_456_789 + i*77_001})
-				in, out = in+len(m.Body), out+deflated(t, m.Body)
+				in = in + len(m.Body)
+				out = out + deflated(t, m.Body)
 			}
 			if got := float64(out) / float64(in); math.Abs(got-ratio) > max(.032*ratio, .006) {
 				t.Errorf("%d bytes asked to compress to %g of their size compress to %.3f", size, ratio, got)
@@ -252,7 +259,9 @@ func TestKeys(t *testing.T) {
 	t.Parallel()
 	const draws, keys = 100_000, 50
 	p := workloads.Producer{Size: fixed(64), Content: workloads.Content{Kind: workloads.ContentZero}, Keys: workloads.Keys{Kind: workloads.KeyUniform, Count: keys, Prefix: "k:"}}
-	g, counts, expected := generatorOf(p, 1), make([]float64, keys), make([]float64, keys)
+	g := generatorOf(p, 1)
+	counts := make([]float64, keys)
+	expected := make([]float64, keys)
 	var m driver.Message
 	for i := range int64(draws) {
 		g.Fill(&m, i, 1)
@@ -278,7 +287,8 @@ func TestKeys(t *testing.T) {
 func TestTagShares(t *testing.T) {
 	t.Parallel()
 	const draws = 100_000
-	g, counts := generatorOf(everything(), 1), map[string]float64{}
+	g := generatorOf(everything(), 1)
+	counts := map[string]float64{}
 	var m driver.Message
 	for i := range int64(draws) {
 		g.Fill(&m, i, 1)
@@ -298,8 +308,11 @@ func BenchmarkFill(b *testing.B) {
 	for _, kind := range []workloads.ContentKind{workloads.ContentJSON, workloads.ContentRandom, workloads.ContentCompressible, workloads.ContentZero} {
 		b.Run(string(kind), func(b *testing.B) {
 			p := everything()
-			p.Content.Kind, p.Content.Ratio = kind, .5
-			g, m, i := generatorOf(p, 1), driver.Message{}, int64(0)
+			p.Content.Kind = kind
+			p.Content.Ratio = .5
+			g := generatorOf(p, 1)
+			m := driver.Message{}
+			i := int64(0)
 			b.ReportAllocs()
 			for b.Loop() {
 				i++
@@ -312,12 +325,16 @@ func BenchmarkFill(b *testing.B) {
 // chiSquare pools cells that expect fewer than ten and returns the statistic
 // and the value that one in some ten thousand exceeds (Wilson and Hilferty).
 func chiSquare(counts, expected []float64) (chi, limit float64) {
-	cells, c, e := 0., 0., 0.
+	cells := 0.
+	c := 0.
+	e := 0.
 	for i := range counts {
 		c, e = c+counts[i], e+expected[i]
 		if e >= 10 {
 			chi += (c - e) * (c - e) / e
-			cells, c, e = cells+1, 0, 0
+			cells = cells + 1
+			c = 0
+			e = 0
 		}
 	}
 	if e > 0 {

@@ -101,7 +101,8 @@ func Stamp(body []byte, id Identity) {
 func stampItem(m *driver.Message, item *driver.Item, id Identity) {
 	id.Seal = newSeal(m, item, id.Sequence)
 
-	body, properties := item.Body, item.Properties
+	body := item.Body
+	properties := item.Properties
 	if n := len(properties); n > 0 && properties[n-1].Name == driver.IdentityProperty {
 		value := properties[n-1].Value
 		encodeHex(unsafe.Slice(unsafe.StringData(value), len(value)), id, body)
@@ -115,7 +116,8 @@ func encodeHex(place []byte, id Identity, content []byte) {
 	const digits = "0123456789abcdef"
 	for i := IdentitySize - 1; i >= 0; i-- { // from the end: two digits never reach a byte that is still needed
 		b := place[i]
-		place[2*i], place[2*i+1] = digits[b>>4], digits[b&15]
+		place[2*i] = digits[b>>4]
+		place[2*i+1] = digits[b&15]
 	}
 }
 

@@ -35,12 +35,14 @@ func templateProducer() workloads.Producer {
 
 func TestRecordsAreSentUnchanged(t *testing.T) {
 	t.Parallel()
-	g, m := generatorOf(capturedProducer(false), 1), &driver.Message{}
+	g := generatorOf(capturedProducer(false), 1)
+	m := &driver.Message{}
 	for i := range int64(7) {
 		g.Fill(m, i, 1)
 		m.Sequence = i
 		StampMessage(m, 9, nil)
-		want, identity := captured[i%3], m.Properties[len(m.Properties)-1]
+		want := captured[i%3]
+		identity := m.Properties[len(m.Properties)-1]
 		if !slices.Equal(m.Body, want.Body) || m.Key != want.Key || g.Key(i) != want.Key || m.Tag != want.Tag ||
 			len(m.Properties) != len(want.Properties)+1 || identity.Name != driver.IdentityProperty {
 			t.Fatalf("message %d is %+v", i, m)
@@ -59,7 +61,9 @@ func TestRecordsAreSentUnchanged(t *testing.T) {
 func TestRecordsAtRandom(t *testing.T) {
 	t.Parallel()
 	const draws = 3000
-	g, m, inTurn := generatorOf(capturedProducer(true), 1), &driver.Message{}, 0
+	g := generatorOf(capturedProducer(true), 1)
+	m := &driver.Message{}
+	inTurn := 0
 	for i := range int64(draws) {
 		g.Fill(m, i, 1)
 		if m.Key != g.Key(i) {
@@ -76,11 +80,15 @@ func TestTemplate(t *testing.T) {
 	uuid := regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
 	price := regexp.MustCompile(`^(0\.[5-9][0-9]|[1-9]\.[0-9][0-9])$`)
 	intended := time.UnixMilli(1_700_000_000_050).In(time.FixedZone("", 8*3600))
-	g, same, other := generatorOf(templateProducer(), 1), generatorOf(templateProducer(), 1), generatorOf(templateProducer(), 2)
+	g := generatorOf(templateProducer(), 1)
+	same := generatorOf(templateProducer(), 1)
+	other := generatorOf(templateProducer(), 2)
 	seen := map[any]bool{}
 	const draws = 200
 	for i := range int64(draws) {
-		a, b, c := &driver.Message{Intended: intended}, &driver.Message{Intended: intended}, &driver.Message{Intended: intended}
+		a := &driver.Message{Intended: intended}
+		b := &driver.Message{Intended: intended}
+		c := &driver.Message{Intended: intended}
 		g.Fill(a, i, 1)
 		same.Fill(b, i, 1)
 		other.Fill(c, i, 1)
@@ -95,7 +103,9 @@ func TestTemplate(t *testing.T) {
 			!price.MatchString(o.Price.String()) || o.Sequence != i || !slices.Equal(a.Body, b.Body) || slices.Equal(a.Body, c.Body) {
 			t.Fatalf("%s: %v", a.Body, err)
 		}
-		seen[o.ID], seen[o.N], seen[o.Via] = true, true, true
+		seen[o.ID] = true
+		seen[o.N] = true
+		seen[o.Via] = true
 	}
 	if len(seen) != draws+5+2 || !seen[int64(-2)] || !seen[int64(2)] || !seen["point of sale"] {
 		t.Errorf("the messages have these values: %v", seen)
@@ -104,7 +114,8 @@ func TestTemplate(t *testing.T) {
 
 func TestVerbatimContentAllocatesNothing(t *testing.T) {
 	for _, p := range []workloads.Producer{capturedProducer(false), capturedProducer(true), templateProducer()} {
-		g, m := generatorOf(p, 1), &driver.Message{Intended: time.Now()}
+		g := generatorOf(p, 1)
+		m := &driver.Message{Intended: time.Now()}
 		fill := func() {
 			for i := range int64(100) {
 				g.Fill(m, i, 1)

@@ -75,7 +75,9 @@ type Picker struct {
 // NewPicker returns a picker that chooses index i with a probability proportional to weights[i]. An index
 // whose weight is not positive is never chosen.
 func NewPicker(weights []float64) (p Picker) {
-	total, sum, last := 0., 0., -1
+	total := 0.
+	sum := 0.
+	last := -1
 	for i, w := range weights {
 		if w > 0 {
 			total, last = total+w, i

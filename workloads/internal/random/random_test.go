@@ -16,7 +16,8 @@ func TestZipf(t *testing.T) {
 		s float64
 	}{{10, 1}, {100, .5}, {1000, 1.1}, {50, 2.5}, {1, 1}, {2, .01}, {500, 1 + 1e-10}, {20, 10}} {
 		counts := make([]float64, c.n)
-		z, s := NewZipf(c.n, c.s), NewStream(11, uint64(c.n))
+		z := NewZipf(c.n, c.s)
+		s := NewStream(11, uint64(c.n))
 		for range draws {
 			counts[z.Sample(&s)]++
 		}
@@ -37,12 +38,16 @@ func TestZipf(t *testing.T) {
 // chiSquare pools cells that expect fewer than ten and returns the statistic
 // and the value that one in some ten thousand exceeds (Wilson and Hilferty).
 func chiSquare(counts, expected []float64) (chi, limit float64) {
-	cells, c, e := 0., 0., 0.
+	cells := 0.
+	c := 0.
+	e := 0.
 	for i := range counts {
 		c, e = c+counts[i], e+expected[i]
 		if e >= 10 {
 			chi += (c - e) * (c - e) / e
-			cells, c, e = cells+1, 0, 0
+			cells = cells + 1
+			c = 0
+			e = 0
 		}
 	}
 	if e > 0 {
@@ -57,7 +62,8 @@ func chiSquare(counts, expected []float64) (chi, limit float64) {
 func TestZipfLarge(t *testing.T) {
 	t.Parallel()
 	for _, exponent := range []float64{.01, .99, 1, 1.5, 10} {
-		z, s := NewZipf(1_000_000_000, exponent), NewStream(1)
+		z := NewZipf(1_000_000_000, exponent)
+		s := NewStream(1)
 		for range 10_000 {
 			if k := z.Sample(&s); k >= 1_000_000_000 {
 				t.Fatalf("s=%g: drew %d", exponent, k)
@@ -88,7 +94,9 @@ func TestMoments(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s, sum, below := NewSampler(c.dist, 9), 0., 0.
+			s := NewSampler(c.dist, 9)
+			sum := 0.
+			below := 0.
 			for range n {
 				v := s.Next()
 				if v < c.low || v > c.above {
@@ -115,7 +123,9 @@ func TestMoments(t *testing.T) {
 func TestSamplersAreReproducible(t *testing.T) {
 	t.Parallel()
 	d := workloads.Dist{Kind: workloads.DistExponential, A: 1}
-	a, b, c := NewSampler(d, 1), NewSampler(d, 1), NewSampler(d, 2)
+	a := NewSampler(d, 1)
+	b := NewSampler(d, 1)
+	c := NewSampler(d, 2)
 	if x, y, z := a.Next(), b.Next(), c.Next(); x != y || x == z {
 		t.Errorf("first samples of seeds 1, 1, 2 are %g, %g, %g", x, y, z)
 	}

@@ -142,7 +142,8 @@ func (c *Conn) read(stream io.Reader) {
 			return
 		}
 		c.mu.Lock()
-		handle, done := c.handlers[f.Method], c.calls[f.ID]
+		handle := c.handlers[f.Method]
+		done := c.calls[f.ID]
 		c.mu.Unlock()
 		if f.Method != "" {
 			go c.serve(f, handle)

@@ -20,7 +20,8 @@ const (
 
 func connect(t *testing.T) (a, b *Conn) {
 	x, y := net.Pipe()
-	a, b = New(x), New(y)
+	a = New(x)
+	b = New(y)
 	t.Cleanup(a.Close)
 	t.Cleanup(b.Close)
 	wait.Handle(b, func(ctx context.Context, _ None) (None, error) {

@@ -23,7 +23,8 @@ func (s *Sampler) probe(ctx context.Context, n *node, role, address string, conn
 	defer cancel()
 	began := time.Now()
 	err := s.sendProbe(attempt, role, address)
-	took, resolved := time.Since(began), ""
+	took := time.Since(began)
+	resolved := ""
 	if err == nil && !connected {
 		resolved = resolve(attempt, address)
 	}
@@ -36,7 +37,8 @@ func (s *Sampler) probe(ctx context.Context, n *node, role, address string, conn
 	case err != nil:
 		n.sample.Unanswered++
 	case connected:
-		n.sample.RoundTrips, n.fastest = append(n.sample.RoundTrips, took.Microseconds()), min(cmp.Or(n.fastest, took), took)
+		n.sample.RoundTrips = append(n.sample.RoundTrips, took.Microseconds())
+		n.fastest = min(cmp.Or(n.fastest, took), took)
 	default:
 		n.sample.Resolved = resolved
 	}
@@ -53,12 +55,14 @@ func resolve(ctx context.Context, address string) string {
 }
 
 func (s *Sampler) sendProbe(ctx context.Context, role, address string) error {
-	client, request := s.client, &protocol.Command{Code: protocol.CodeCheckClientConfig, Body: probeBody}
+	client := s.client
+	request := &protocol.Command{Code: protocol.CodeCheckClientConfig, Body: probeBody}
 	switch {
 	case role == results.RoleProxy && s.cfg.GRPC:
 		return s.checkHealth(ctx, address)
 	case role == results.RoleProxy: // refbroker's proxy would forward the other request to a broker
-		client, request = s.proxies, &protocol.Command{Code: protocol.CodeGetKVConfig}
+		client = s.proxies
+		request = &protocol.Command{Code: protocol.CodeGetKVConfig}
 	case role == results.RoleNameServer:
 		request = protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, &protocol.GetRouteInfoRequestHeader{Topic: protocol.TopicAutoCreate})
 	}

@@ -104,7 +104,8 @@ func (s *Sampler) Run(ctx context.Context) {
 			mean = closeProbeInterval
 		}
 		for address, n := range s.nodes {
-			role, connected := n.sample.Role, n.connected
+			role := n.sample.Role
+			connected := n.connected
 			requests.Go(func() { s.probe(ctx, n, role, address, connected) })
 			if n.sample.Broker != "" && !s.cfg.ClientOnly && connected && n.stats.begin(now, watching && role == results.RoleMaster) {
 				requests.Go(func() { s.fetchStats(ctx, n, address) })
@@ -127,7 +128,10 @@ func (s *Sampler) Take(p *results.Point) (samples []results.NodeSample, _ result
 	byName := func(a, b *node) int { return cmp.Compare(a.sample.Name, b.sample.Name) }
 	for _, n := range slices.SortedFunc(maps.Values(s.nodes), byName) {
 		samples = append(samples, n.sample)
-		n.sample.RoundTrips, n.sample.Unanswered, n.sample.Stats, n.sample.PutTimes = nil, 0, nil, nil
+		n.sample.RoundTrips = nil
+		n.sample.Unanswered = 0
+		n.sample.Stats = nil
+		n.sample.PutTimes = nil
 	}
 	return samples, s.topology
 }

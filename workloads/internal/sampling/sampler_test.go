@@ -112,7 +112,8 @@ func TestFiftyBrokersOfWhichOneIsFrozen(t *testing.T) {
 	t.Parallel()
 	info := protocol.ClusterInfo{BrokerAddrTable: map[string]protocol.BrokerData{}}
 	for i := range 50 {
-		name, bodies := fmt.Sprint("broker-", i), map[protocol.RequestCode]any{
+		name := fmt.Sprint("broker-", i)
+		bodies := map[protocol.RequestCode]any{
 			protocol.CodeCheckClientConfig:    &protocol.KVTable{},
 			protocol.CodeGetBrokerRuntimeInfo: &protocol.KVTable{Table: map[string]string{"dispatchBehindBytes": "7"}},
 		}
@@ -143,10 +144,12 @@ func TestParseStats(t *testing.T) {
 func TestExpensiveStatsAreRare(t *testing.T) {
 	t.Parallel()
 	for watching, want := range map[bool]int{false: 2, true: 30} {
-		s, got := statsSchedule{cost: 40 * time.Millisecond}, 0
+		s := statsSchedule{cost: 40 * time.Millisecond}
+		got := 0
 		for second := range int64(60) {
 			if s.begin(time.Unix(second, 0), watching) {
-				s.pending, got = false, got+1
+				s.pending = false
+				got = got + 1
 			}
 		}
 		if got != want {

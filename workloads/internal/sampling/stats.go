@@ -38,7 +38,8 @@ func (s *statsSchedule) begin(now time.Time, watching bool) bool {
 	if s.pending || now.Sub(s.last) < min(max(pause, minStatsInterval), maxStatsInterval) {
 		return false
 	}
-	s.last, s.pending = now, true
+	s.last = now
+	s.pending = true
 	return true
 }
 
@@ -50,7 +51,8 @@ func (s *Sampler) fetchStats(ctx context.Context, n *node, address string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	cost := max(time.Microsecond, time.Since(n.stats.last)-n.fastest)
-	n.stats.pending, n.stats.cost = false, min(cmp.Or(n.stats.cost, cost), cost)
+	n.stats.pending = false
+	n.stats.cost = min(cmp.Or(n.stats.cost, cost), cost)
 	if err != nil {
 		s.cfg.Log.Debug("fetching runtime statistics", "address", address, "error", err)
 		return

@@ -34,7 +34,8 @@ func (s *Sampler) refresh(ctx context.Context) {
 			for id, address := range b.BrokerAddrs {
 				n := results.NodeSample{Name: name, Role: results.RoleMaster, Broker: name, Address: address}
 				if id != protocol.MasterID {
-					n.Name, n.Role = fmt.Sprint(name, "/", id), results.RoleSlave
+					n.Name = fmt.Sprint(name, "/", id)
+					n.Role = results.RoleSlave
 				}
 				found = append(found, n)
 			}
@@ -51,7 +52,8 @@ func (s *Sampler) refresh(ctx context.Context) {
 func (s *Sampler) fetchTopology(ctx context.Context, nameServer admin.Client) (map[string]protocol.BrokerData, results.Topology, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	brokers, t := map[string]protocol.BrokerData{}, results.Topology{}
+	brokers := map[string]protocol.BrokerData{}
+	t := results.Topology{}
 	if !s.cfg.ClientOnly {
 		info, err := nameServer.ClusterInfo(ctx)
 		if err != nil {

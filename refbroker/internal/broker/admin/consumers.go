@@ -205,7 +205,8 @@ func (p *Processor) resetOffsets(q *resetQuery) (map[int32]int64, protocol.Respo
 	}
 	table := map[int32]int64{}
 	if q.queue >= 0 {
-		lowest, end := p.Store.MinOffset(q.k.Topic, q.queue), p.Store.MaxOffset(q.k.Topic, q.queue)
+		lowest := p.Store.MinOffset(q.k.Topic, q.queue)
+		end := p.Store.MaxOffset(q.k.Topic, q.queue)
 		switch {
 		case q.queue >= t.ReadQueueNums && end == 0:
 			return nil, protocol.RespSystemError, fmt.Sprintf("Topic %s has no queue %d", q.k.Topic, q.queue)
@@ -273,7 +274,9 @@ func resetForC(body *protocol.ResetOffsetBody) *protocol.ResetOffsetBodyForC {
 // cloneOffset handles CLONE_GROUP_OFFSET. It skips topics that an online group no longer
 // subscribes to, unless the administrator says that the group is offline.
 func (p *Processor) cloneOffset(r *remoting.Request, h *protocol.CloneGroupOffsetRequestHeader) {
-	from, to, only := h.SrcGroup, h.DestGroup, h.Topic
+	from := h.SrcGroup
+	to := h.DestGroup
+	only := h.Topic
 	topics := []string{only}
 	if only == "" {
 		topics = slices.Collect(maps.Keys(p.Offsets.OfGroup(from)))

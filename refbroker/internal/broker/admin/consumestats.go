@@ -166,7 +166,8 @@ func (p *Processor) subscriptionOfGroup(r *remoting.Request, h *protocol.QuerySu
 // groups that the request does not exclude. As in Java, the result is MaxInt64 if compareGroup is already
 // behind that offset.
 func (p *Processor) correctionOffsets(r *remoting.Request, h *protocol.QueryCorrectionOffsetHeader) {
-	topic, compare := h.Topic, h.CompareGroup
+	topic := h.Topic
+	compare := h.CompareGroup
 	excluded := strings.Split(h.FilterGroups, ",")
 	lowest := map[int32]int64{}
 	for _, group := range p.Offsets.GroupsOf(topic) {

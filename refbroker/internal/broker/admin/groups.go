@@ -68,7 +68,8 @@ func (p *Processor) alterGroupAttributes(c *protocol.SubscriptionGroupConfig) (e
 
 // allGroups handles GET_ALL_SUBSCRIPTIONGROUP_CONFIG.
 func (p *Processor) allGroups(r *remoting.Request, h *protocol.GetAllSubscriptionGroupRequestHeader) {
-	table, resp := p.Groups.Snapshot(), r.Response()
+	table := p.Groups.Snapshot()
+	resp := r.Response()
 	all := table.SubscriptionGroupTable
 	if h.Seq.Set {
 		resp.Header = &protocol.GetAllSubscriptionGroupResponseHeader{TotalNum: int32(len(all))}

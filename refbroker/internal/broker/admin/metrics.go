@@ -223,7 +223,8 @@ type backlog struct {
 // add adds the lag in a queue. As in Java, a group without an offset has no lag, because broadcast consumers keep their offsets
 // locally.
 func (l *backlog) add(p *Processor, k pop.QueueKey) {
-	end, popped := p.Store.MaxOffset(k.Topic, k.Queue), p.Pop.InFlight(k)
+	end := p.Store.MaxOffset(k.Topic, k.Queue)
+	popped := p.Pop.InFlight(k)
 	at := p.Offsets.Query(k.TopicGroup, k.Queue)
 	next := max(at, p.Offsets.PullOffset(k.TopicGroup, k.Queue))
 	if at < 0 {
@@ -232,7 +233,8 @@ func (l *backlog) add(p *Processor, k pop.QueueKey) {
 	if next < 0 {
 		next = end
 	}
-	all, ready := p.EstimateMatches(k.TopicGroup, k.Queue, at, end), p.EstimateMatches(k.TopicGroup, k.Queue, next, end)
+	all := p.EstimateMatches(k.TopicGroup, k.Queue, at, end)
+	ready := p.EstimateMatches(k.TopicGroup, k.Queue, next, end)
 	l.messages += all + popped
 	l.inFlight += max(0, all-ready) + popped
 	l.ready += ready
@@ -269,7 +271,8 @@ func (p *Processor) EstimateMatches(k protocol.TopicGroup, queue int32, at, end 
 			if u.Offset >= end || seen >= cfg.MaxConsumeQueueScan || match > cfg.SampleCountThreshold {
 				return false
 			}
-			seen, next = seen+1, u.Offset+int64(u.Count)
+			seen = seen + 1
+			next = u.Offset + int64(u.Count)
 			if filter.MatchUnit(u.Tags, u.Ext) {
 				match++
 			}

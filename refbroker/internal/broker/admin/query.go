@@ -29,7 +29,8 @@ func (p *Processor) queryMessage(r *remoting.Request, h *protocol.QueryMessageRe
 	})
 	resp.Header = &protocol.QueryMessageResponseHeader{IndexLastUpdateTimestamp: last, IndexLastUpdatePhyOffset: phys}
 	if len(records) == 0 {
-		resp.Status, resp.Remark = protocol.RespQueryNotFound, "can not find message, maybe time range not correct"
+		resp.Status = protocol.RespQueryNotFound
+		resp.Remark = "can not find message, maybe time range not correct"
 	}
 	resp.Body = records
 	r.Reply(resp)

@@ -30,8 +30,12 @@ func (p *Processor) updateTopic(r *remoting.Request, h *protocol.CreateTopicRequ
 // false.
 func (p *Processor) topicConfigOf(r *remoting.Request, h *protocol.CreateTopicRequestHeader) (protocol.TopicConfig, bool) {
 	c := protocol.NewTopicConfig(h.Topic)
-	c.ReadQueueNums, c.WriteQueueNums, c.Perm = h.ReadQueueNums, h.WriteQueueNums, h.Perm
-	c.TopicSysFlag, c.TopicFilterType, c.Order = h.TopicSysFlag, h.TopicFilterType, h.Order
+	c.ReadQueueNums = h.ReadQueueNums
+	c.WriteQueueNums = h.WriteQueueNums
+	c.Perm = h.Perm
+	c.TopicSysFlag = h.TopicSysFlag
+	c.TopicFilterType = h.TopicFilterType
+	c.Order = h.Order
 	c.Attributes = attributeChanges(h.Attributes.Or(""))
 	// Java's name servers cannot read other types.
 	if c.TopicFilterType != protocol.SingleTag && c.TopicFilterType != protocol.MultiTag {

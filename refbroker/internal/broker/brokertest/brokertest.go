@@ -22,11 +22,21 @@ import (
 // Config returns the settings of a broker on free ports of 127.0.0.1, with small files in dir.
 func Config(dir string) config.Config {
 	c := config.Default()
-	c.BrokerName, c.BrokerIP1, c.BrokerIP2, c.BindAddress, c.ListenPort = "broker-t", "127.0.0.1", "127.0.0.1", "127.0.0.1", 0
-	c.NamesrvAddr, c.StorePathRootDir = "", dir
-	c.MappedFileSizeCommitLog, c.MappedFileSizeConsumeQueue = 8<<20, 20*1000
-	c.MaxHashSlotNum, c.MaxIndexNum = 100, 400
-	c.SyncFlushTimeout, c.SlaveTimeout, c.OSPageCacheBusyTimeOutMills = 120_000, 120_000, 120_000 // a busy machine must not fail a test
+	c.BrokerName = "broker-t"
+	c.BrokerIP1 = "127.0.0.1"
+	c.BrokerIP2 = "127.0.0.1"
+	c.BindAddress = "127.0.0.1"
+	c.ListenPort = 0
+	c.NamesrvAddr = ""
+	c.StorePathRootDir = dir
+	c.MappedFileSizeCommitLog = 8 << 20
+	c.MappedFileSizeConsumeQueue = 20 * 1000
+	c.MaxHashSlotNum = 100
+	c.MaxIndexNum = 400
+	// a busy machine must not fail a test
+	c.SyncFlushTimeout = 120_000
+	c.SlaveTimeout = 120_000
+	c.OSPageCacheBusyTimeOutMills = 120_000
 	c.BrokerFastFailureEnable = false
 	return c
 }
@@ -36,7 +46,10 @@ func Config(dir string) config.Config {
 func OwnAddress(t *testing.T) func(*config.Config) {
 	host := OwnHost(t)
 	return func(c *config.Config) {
-		c.BindAddress, c.BrokerIP1, c.BrokerIP2, c.ListenPort = host, host, host, 10911
+		c.BindAddress = host
+		c.BrokerIP1 = host
+		c.BrokerIP2 = host
+		c.ListenPort = 10911
 	}
 }
 
@@ -50,12 +63,15 @@ func OwnHost(t *testing.T) string {
 
 // AsSlave configures a readable slave with id 1.
 func AsSlave(c *config.Config) {
-	c.BrokerRole, c.BrokerID, c.SlaveReadEnable = config.RoleSlave, 1, true
+	c.BrokerRole = config.RoleSlave
+	c.BrokerID = 1
+	c.SlaveReadEnable = true
 }
 
 // WithFastRevive makes unacknowledged messages visible again soon.
 func WithFastRevive(c *config.Config) {
-	c.TimerPrecisionMs, c.ReviveInterval = 100, 20
+	c.TimerPrecisionMs = 100
+	c.ReviveInterval = 20
 }
 
 // WithNameServer returns change, extended to register the broker with a name server.
@@ -121,7 +137,9 @@ func NumberedTopics(from, to int) map[string]protocol.TopicConfig {
 // CloneResponse copies a response, whose memory the connection reuses when a callback returns.
 func CloneResponse(resp *protocol.Command) *protocol.Command {
 	own := *resp
-	own.Remark, own.Body, own.Fields = strings.Clone(resp.Remark), bytes.Clone(resp.Body), slices.Clone(resp.Fields)
+	own.Remark = strings.Clone(resp.Remark)
+	own.Body = bytes.Clone(resp.Body)
+	own.Fields = slices.Clone(resp.Fields)
 	for i, f := range own.Fields {
 		own.Fields[i] = protocol.Field{Key: strings.Clone(f.Key), Value: strings.Clone(f.Value)}
 	}

@@ -60,7 +60,8 @@ func (c *Client) DecodePop(resp *protocol.Command) *PopResult {
 	}
 	err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 		info, err := got.Header.Info(m, c.broker.Name())
-		got.Messages, got.Info = append(got.Messages, *m), append(got.Info, info)
+		got.Messages = append(got.Messages, *m)
+		got.Info = append(got.Info, info)
 		return err
 	})
 	if err != nil {

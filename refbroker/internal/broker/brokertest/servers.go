@@ -20,9 +20,11 @@ func StartNameServer(t *testing.T) *namesrv.NameServer {
 func StartNameServerAt(t *testing.T, host string, port int) *namesrv.NameServer {
 	t.Helper()
 	cfg := namesrv.DefaultConfig()
-	cfg.BindAddress, cfg.ListenPort = host, port
+	cfg.BindAddress = host
+	cfg.ListenPort = port
 	dir := storetest.TempDir(t)
-	cfg.KVConfigPath, cfg.ConfigStorePath = dir+"/kvConfig.json", dir+"/namesrv.properties"
+	cfg.KVConfigPath = dir + "/kvConfig.json"
+	cfg.ConfigStorePath = dir + "/namesrv.properties"
 	n := namesrv.New(cfg, Log(t))
 	if err := n.Start(); err != nil {
 		t.Fatal(err)
@@ -64,7 +66,10 @@ func StartGroup(t *testing.T, change ...func(*controller.Config)) *Group {
 	t.Helper()
 	g := &Group{T: t, NameServer: StartNameServer(t), Settings: controller.DefaultConfig()}
 	cfg := &g.Settings
-	cfg.BindAddress, cfg.Peers, cfg.SelfID, cfg.StorePath = "127.0.0.1", "n0-127.0.0.1:0", "n0", storetest.TempDir(t)
+	cfg.BindAddress = "127.0.0.1"
+	cfg.Peers = "n0-127.0.0.1:0"
+	cfg.SelfID = "n0"
+	cfg.StorePath = storetest.TempDir(t)
 	for _, f := range change {
 		f(cfg)
 	}
@@ -86,8 +91,12 @@ func (g *Group) StartController() {
 // ReplicaConfig returns the settings of a replica.
 func (g *Group) ReplicaConfig(change ...func(*config.Config)) config.Config {
 	cfg := Config(storetest.TempDir(g.T))
-	cfg.EnableControllerMode, cfg.ControllerAddr, cfg.NamesrvAddr = true, g.Controller.Addr().String(), g.NameServer.Addr().String()
-	cfg.AllAckInSyncStateSet, cfg.SlaveSyncInterval, cfg.SlaveTimeout = true, 50, 60_000
+	cfg.EnableControllerMode = true
+	cfg.ControllerAddr = g.Controller.Addr().String()
+	cfg.NamesrvAddr = g.NameServer.Addr().String()
+	cfg.AllAckInSyncStateSet = true
+	cfg.SlaveSyncInterval = 50
+	cfg.SlaveTimeout = 60_000
 	for _, f := range change {
 		f(&cfg)
 	}

@@ -111,7 +111,8 @@ func allocateAveragely(member string, queues []protocol.MessageQueue, members []
 	if at < 0 {
 		return nil
 	}
-	each, rest := len(queues)/len(members), len(queues)%len(members)
+	each := len(queues) / len(members)
+	rest := len(queues) % len(members)
 	start := func(i int) int { return i*each + min(i, rest) }
 	return slices.Clone(queues[start(at):start(at+1)])
 }

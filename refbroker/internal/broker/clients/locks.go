@@ -87,7 +87,8 @@ func (l *QueueLocks) lock(group, client string, queues []protocol.MessageQueue) 
 // sweep removes expired locks and measures the memory of the remaining locks. It builds new maps, because a map keeps the memory
 // of deleted entries. The caller holds mu.
 func (l *QueueLocks) sweep(now time.Time) {
-	groups, size := map[string]map[protocol.MessageQueue]lockHolder{}, 0
+	groups := map[string]map[protocol.MessageQueue]lockHolder{}
+	size := 0
 	for group, held := range l.groups {
 		valid := map[protocol.MessageQueue]lockHolder{}
 		for q, h := range held {
@@ -101,7 +102,8 @@ func (l *QueueLocks) sweep(now time.Time) {
 			size += groupLocksSize + len(group)
 		}
 	}
-	l.groups, l.swept = groups, now
+	l.groups = groups
+	l.swept = now
 	l.Memory.Set(size)
 }
 
@@ -167,7 +169,8 @@ func (m *Manager) lockOnQuorum(body protocol.LockBatchBody, held []protocol.Mess
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), replicaLockTimeout)
 	defer cancel()
-	body.OnlyThisBroker, body.MQSet = true, held
+	body.OnlyThisBroker = true
+	body.MQSet = held
 	others := m.Registrar.OtherReplicas(ctx)
 	grants := make(chan []protocol.MessageQueue)
 	for _, addr := range others {

@@ -76,21 +76,24 @@ func (m *Manager) heartbeat(r *remoting.Request) {
 	user, _ := r.Fields.Get(protocol.FieldAccessKey)
 	member := Member{ID: data.ClientID, User: strings.Clone(user), Conn: r.Conn, Language: r.Language,
 		Version: r.Version, lastHeartbeat: time.Now()}
-	changed, created := data.HeartbeatFingerprint == 0, false
+	changed := data.HeartbeatFingerprint == 0
+	created := false
 	rejection := "" // reported at the end, so that the client stays in its other groups
 	for i := range data.ConsumerDataSet {
 		other, isNew, err := m.joinConsumers(member, &data, &data.ConsumerDataSet[i])
 		if err != nil {
 			rejection = "group " + data.ConsumerDataSet[i].GroupName + ": " + err.Error()
 		}
-		changed, created = changed || other, created || isNew
+		changed = changed || other
+		created = created || isNew
 	}
 	for _, p := range data.ProducerDataSet {
 		m.Registry.registerProducer(p.GroupName, member)
 	}
 	resp := r.Response()
 	if rejection != "" {
-		resp.Status, resp.Remark = protocol.RespSystemError, rejection
+		resp.Status = protocol.RespSystemError
+		resp.Remark = rejection
 	}
 	resp.Header = &protocol.HeartbeatResponseHeader{SupportsV2: true, SubscriptionChanged: changed}
 	if !created {

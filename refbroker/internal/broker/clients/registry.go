@@ -138,7 +138,8 @@ func (g *consumerGroup) chargeTo(payer *remoting.Conn) {
 	if g.payer != nil {
 		g.payer.Account().Release(g.cost)
 	}
-	g.payer, g.cost = payer, 0
+	g.payer = payer
+	g.cost = 0
 	if payer == nil {
 		return
 	}
@@ -172,7 +173,9 @@ func (t *Registry) register(c Member, data *protocol.ConsumerData, fingerprint i
 		}
 		t.consumers[g.name] = g
 	}
-	g.consumeType, g.messageModel, g.consumeFromWhere = data.ConsumeType, data.MessageModel, data.ConsumeFromWhere
+	g.consumeType = data.ConsumeType
+	g.messageModel = data.MessageModel
+	g.consumeFromWhere = data.ConsumeFromWhere
 	g.fingerprint = fingerprint
 	old := g.clients[c.Conn]
 	g.clients[c.Conn] = &c
@@ -236,7 +239,8 @@ func (t *Registry) registerProducer(group string, c Member) {
 	if members[c.Conn] == nil {
 		t.producing[producerID{c.Conn, c.ID}]++
 	}
-	t.producers[group], members[c.Conn] = members, &c
+	t.producers[group] = members
+	members[c.Conn] = &c
 	t.addMembership(&c, membership{group, true})
 	if owner := t.replies[c.ID]; owner == nil || owner.User == c.User { // another user must not take over the id
 		t.replies[c.ID] = &c

@@ -79,7 +79,8 @@ func addressesOf(link *net.Interface) []netip.Addr {
 // usable address, for example because the network card is part of a bridge, it chooses among others. The last resort is
 // the loopback address.
 func chooseAddress(likely, others []netip.Addr) netip.Addr {
-	best, rank := netip.AddrFrom4([4]byte{127, 0, 0, 1}), 0
+	best := netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	rank := 0
 	for _, a := range likely {
 		r := 1
 		switch {
@@ -163,7 +164,8 @@ func (resolve Resolver) preferIPv4(ctx context.Context, host string) ([]string, 
 
 // resolveAll resolves a list of host:port. FindNameServers describes known and the error.
 func (resolve Resolver) resolveAll(ctx context.Context, named []string, known map[string][]string) ([]string, error) {
-	found, errs := make([][]string, len(named)), make([]error, len(named))
+	found := make([][]string, len(named))
+	errs := make([]error, len(named))
 	var wg sync.WaitGroup
 	for i, addr := range named { // concurrently, so that a slow look-up does not delay the others
 		wg.Go(func() { found[i], errs[i] = resolve.resolve(ctx, addr) })

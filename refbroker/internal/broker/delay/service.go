@@ -88,7 +88,8 @@ func New(
 		version: protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
 	}
 	for i := range s.levels {
-		s.levels[i].delay, s.levels[i].wakeup = delays[i], make(chan struct{}, 1)
+		s.levels[i].delay = delays[i]
+		s.levels[i].wakeup = make(chan struct{}, 1)
 	}
 	return s, nil
 }
@@ -103,7 +104,8 @@ func (s *Service) Divert(m *protocol.Message, properties []byte, delayLevel int)
 	var number [12]byte
 	queue := strconv.AppendInt(number[:0], int64(m.QueueID), 10)
 	properties = protocol.AppendProperty(properties, protocol.PropRealQueueID, protocol.UnsafeString(queue))
-	m.Topic, m.QueueID = protocol.TopicSchedule, int32(delayLevel-1)
+	m.Topic = protocol.TopicSchedule
+	m.QueueID = int32(delayLevel - 1)
 	return properties
 }
 
@@ -130,7 +132,8 @@ func (s *Service) ClampOffsets() error {
 	moved := false
 	for i := range s.levels {
 		l := &s.levels[i]
-		first, end := s.store.MinOffset(protocol.TopicSchedule, int32(i)), s.store.MaxOffset(protocol.TopicSchedule, int32(i))
+		first := s.store.MinOffset(protocol.TopicSchedule, int32(i))
+		end := s.store.MaxOffset(protocol.TopicSchedule, int32(i))
 		if at := l.next.Load(); at < first || at > end {
 			s.log.Warn("saved offset of a delay level is outside its queue; delivery starts at the nearest message",
 				"level", i+1, "saved", at, "min", first, "max", end)
@@ -278,7 +281,8 @@ func (d *delivery) run() error {
 // means that the clock was set back. The age of the queued messages is then unknown, so they wait for the whole delay on the
 // monotonic clock. Java delivers them at once.
 func (d *delivery) waitFor(due int64) time.Duration {
-	l, wait := &d.s.levels[d.level], time.Until(time.UnixMilli(due))
+	l := &d.s.levels[d.level]
+	wait := time.Until(time.UnixMilli(due))
 	if wait > l.delay && d.at >= l.cappedEnd {
 		l.cappedEnd, l.cappedAt = d.s.store.MaxOffset(protocol.TopicSchedule, int32(d.level)), time.Now().Add(l.delay)
 	}
@@ -338,7 +342,8 @@ func restoreTopic(m *protocol.Message) bool {
 	if err != nil || id < 0 {
 		return false
 	}
-	m.Topic, m.QueueID = strings.Clone(topic), int32(id)
+	m.Topic = strings.Clone(topic)
+	m.QueueID = int32(id)
 	m.PreparedTransactionOffset = 0
 	return true
 }
@@ -356,7 +361,8 @@ func (s *Service) Snapshot() protocol.DelayOffsetTable {
 	f := protocol.DelayOffsetTable{DataVersion: &version, OffsetTable: map[int32]int64{}}
 	maps.Copy(f.OffsetTable, s.loaded)
 	for i := range s.levels {
-		at, n := s.levels[i].next.Load(), int32(i+1)
+		at := s.levels[i].next.Load()
+		n := int32(i + 1)
 		if _, known := s.loaded[n]; at > 0 || known {
 			f.OffsetTable[n] = at
 		}
@@ -389,7 +395,8 @@ func offsetsPath(cfg *config.Config) string {
 // Restore sets the offsets that LoadOffsets has read.
 func (s *Service) Restore(f *protocol.DelayOffsetTable) {
 	s.SyncFromMaster(f)
-	s.loaded, s.dirty = f.OffsetTable, false
+	s.loaded = f.OffsetTable
+	s.dirty = false
 }
 
 // SyncFromMaster sets the offsets of the delay levels to the master's.

@@ -119,7 +119,8 @@ func runSchedule(t *testing.T, f *fakeStore, run time.Duration) {
 // store rejects them.
 func TestFailedDelivery(t *testing.T) {
 	t.Parallel()
-	full, illegal := store.ServiceNotAvailable, store.MessageIllegal
+	full := store.ServiceNotAvailable
+	illegal := store.MessageIllegal
 	for _, tc := range []struct {
 		name   string
 		refuse []store.Status
@@ -258,7 +259,8 @@ func TestDelayOffsetsBehindLog(t *testing.T) {
 // TestClampedOffsetIsSaved: a restart must not bring back an offset that the queue has meanwhile grown past.
 func TestClampedOffsetIsSaved(t *testing.T) {
 	t.Parallel()
-	cfg, f := brokertest.Config(storetest.TempDir(t)), &fakeStore{}
+	cfg := brokertest.Config(storetest.TempDir(t))
+	f := &fakeStore{}
 	cfg.MessageDelayLevel = "1s"
 	f.add("m", "T", time.Now())
 	s, err := New(vfs.OS, &cfg, brokertest.Log(t), f, nil)

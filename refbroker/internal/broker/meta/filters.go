@@ -190,7 +190,9 @@ func (t *Filters) registerOne(group string, s *protocol.SubscriptionData) {
 
 func (d *FilterData) revived(version int64) *FilterData {
 	again := *d
-	again.ClientVersion, again.Dead, again.DeadTime = version, false, 0
+	again.ClientVersion = version
+	again.Dead = false
+	again.DeadTime = 0
 	return &again
 }
 
@@ -276,7 +278,8 @@ func (t *Filters) snapshot() *protocol.ConsumerFilterTable {
 // load reads the file, unless the bitmap layout has changed. Its filters are dead until their groups return.
 func (t *Filters) load() error {
 	return jsonfile.Load(t.fs, t.log, t.path, func(f *protocol.ConsumerFilterTable) {
-		topics, size := map[string]groupFilters{}, 0
+		topics := map[string]groupFilters{}
+		size := 0
 		for topic, groups := range f.FilterDataByTopic {
 			if groups == nil {
 				continue
@@ -293,7 +296,8 @@ func (t *Filters) load() error {
 				if topics[topic] == nil {
 					topics[topic] = groupFilters{}
 				}
-				d.Topic, d.ConsumerGroup = topic, group
+				d.Topic = topic
+				d.ConsumerGroup = group
 				topics[topic][group] = t.restore(d)
 				size += topics[topic][group].size()
 			}

@@ -315,11 +315,13 @@ func TestMatchUnit(t *testing.T) {
 		t.Fatal(err)
 	}
 	positions := filters.bloom.Of("G#T")
-	set, none := make([]byte, 14), make([]byte, 14)
+	set := make([]byte, 14)
+	none := make([]byte, 14)
 	filters.bloom.Set(set, positions)
 	data := func(change func(*FilterData)) *FilterData {
 		d := &FilterData{Compiled: compiled}
-		d.BornTime, d.BloomFilterData = 100, &protocol.BloomFilterData{BitNum: 112, BitPos: positions}
+		d.BornTime = 100
+		d.BloomFilterData = &protocol.BloomFilterData{BitNum: 112, BitPos: positions}
 		if change != nil {
 			change(d)
 		}

@@ -121,7 +121,8 @@ func (g *Groups) Update(all ...protocol.SubscriptionGroupConfig) {
 	g.change(func() (changed bool) {
 		for _, c := range all {
 			if LMQGroup(c.GroupName, g.cfg()) == nil {
-				g.table[c.GroupName], changed = &c, true
+				g.table[c.GroupName] = &c
+				changed = true
 			}
 		}
 		return changed
@@ -243,7 +244,9 @@ func (g *Groups) SyncFromMaster(f *protocol.SubscriptionGroupTable) {
 		c.GroupName = name
 		table[name] = &c
 	}
-	g.table, g.version, g.forbidden = table, f.DataVersion, map[string]map[string]int32{}
+	g.table = table
+	g.version = f.DataVersion
+	g.forbidden = map[string]map[string]int32{}
 	maps.Copy(g.forbidden, f.ForbiddenTable)
 	g.mu.Unlock()
 	g.save()

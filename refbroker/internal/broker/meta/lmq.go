@@ -54,7 +54,8 @@ func LMQTopic(name string, cfg *config.Config) *Topic {
 		return nil
 	}
 	c := protocol.NewTopicConfig(name)
-	c.ReadQueueNums, c.WriteQueueNums = 1, 1
+	c.ReadQueueNums = 1
+	c.WriteQueueNums = 1
 	return newTopic(c, nil)
 }
 

@@ -40,7 +40,8 @@ func (t *Topics) SetMapping(c protocol.TopicConfig, next *statictopic.Mapping, f
 	t.change(func() ([]string, bool) {
 		var was *statictopic.Mapping
 		if topic := t.table[c.TopicName]; topic != nil && topic.Mapping != nil {
-			old, was = topic.Mapping, &topic.Mapping.Mapping
+			old = topic.Mapping
+			was = &topic.Mapping.Mapping
 		}
 		if err = statictopic.Update(was, next, force); err != nil {
 			return nil, false

@@ -57,7 +57,8 @@ func newOffsets(fs vfs.FS, cfg *config.Config) *Offsets {
 		version:     protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
 	}
 	if cfg.EnableLmq {
-		o.path, o.lmq = filepath.Join(cfg.ConfigDir(), lmqOffsetFile), map[protocol.TopicGroup]int64{}
+		o.path = filepath.Join(cfg.ConfigDir(), lmqOffsetFile)
+		o.lmq = map[protocol.TopicGroup]int64{}
 	}
 	return o
 }
@@ -66,7 +67,8 @@ func newOffsets(fs vfs.FS, cfg *config.Config) *Offsets {
 func putOffset(table map[protocol.TopicGroup]map[int32]int64, k protocol.TopicGroup, queue int32, offset int64) (growth int) {
 	queues := table[k]
 	if queues == nil {
-		queues, growth = map[int32]int64{}, pairSize(k)
+		queues = map[int32]int64{}
+		growth = pairSize(k)
 		table[k.Clone()] = queues
 	}
 	had := len(queues)
@@ -284,14 +286,16 @@ func (o *Offsets) RestartQueue(topic string, queue int32, online []string) {
 		if k.Topic != topic || at[queue] <= 0 {
 			continue
 		}
-		at[queue], o.dirty = 0, true
+		at[queue] = 0
+		o.dirty = true
 		if slices.Contains(online, k.Group) {
 			o.put(o.reset, k, queue, 0)
 		}
 	}
 	for k := range o.lmq {
 		if k.Topic == topic {
-			o.lmq[k], o.dirty = 0, true
+			o.lmq[k] = 0
+			o.dirty = true
 		}
 	}
 }
@@ -378,12 +382,14 @@ func (o *Offsets) Merge(f *protocol.ConsumerOffsetTable) {
 		if !ok || queues == nil || maps.Equal(o.committed[k], queues) {
 			continue
 		}
-		o.committed[k], o.dirty = queues, true
+		o.committed[k] = queues
+		o.dirty = true
 	}
 	o.mergeLMQ(f.LmqOffsetTable)
 	o.measure()
 	if f.DataVersion != nil && *f.DataVersion != o.version {
-		o.version, o.dirty = *f.DataVersion, true
+		o.version = *f.DataVersion
+		o.dirty = true
 	}
 }
 

@@ -57,7 +57,10 @@ func ParseSubscription(topic, expression, kind string, now time.Time) *Subscript
 		d.RecomputeCodes()
 	}
 	s := NewSubscription(d)
-	s.Created, s.RawExpression, s.RawType, s.InlineFilter = now, expression, kind, inline
+	s.Created = now
+	s.RawExpression = expression
+	s.RawType = kind
+	s.InlineFilter = inline
 	return s
 }
 

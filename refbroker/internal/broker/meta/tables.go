@@ -37,7 +37,8 @@ func New(fs vfs.FS, cfg func() *config.Config, log *slog.Logger, onTopicChange f
 
 // Load creates the config directory if necessary, and reads the tables from it. A missing file is not an error.
 func (t *Tables) Load() error {
-	fs, dir := t.Topics.fs, t.Topics.cfg().ConfigDir()
+	fs := t.Topics.fs
+	dir := t.Topics.cfg().ConfigDir()
 	if err := fs.MkdirAll(dir); err != nil {
 		return err
 	}
@@ -94,7 +95,8 @@ func Page[V any](h protocol.GetAllTopicConfigRequestHeader, version protocol.Dat
 	if !h.Seq.Set {
 		return table
 	}
-	first, limit := int(h.Seq.Value), int(h.MaxNum.Or(PageSize))
+	first := int(h.Seq.Value)
+	limit := int(h.MaxNum.Or(PageSize))
 	var begun protocol.DataVersion
 	if err := protocol.UnmarshalRequest([]byte(h.DataVersion), &begun); err != nil || begun != version {
 		first = 0

@@ -68,7 +68,8 @@ func TestConcurrentOffsetSaves(t *testing.T) {
 	if err := vfs.OS.MkdirAll(cfg.ConfigDir()); err != nil {
 		t.Fatal(err)
 	}
-	o, k := newOffsets(vfs.OS, &cfg), protocol.TopicGroup{Topic: "T", Group: "g"}
+	o := newOffsets(vfs.OS, &cfg)
+	k := protocol.TopicGroup{Topic: "T", Group: "g"}
 	var savers sync.WaitGroup
 	for queue := range int32(4) {
 		savers.Go(func() {
@@ -95,7 +96,9 @@ func TestConcurrentOffsetSaves(t *testing.T) {
 func TestCommitDuringCopy(t *testing.T) {
 	t.Parallel()
 	cfg := brokertest.Config(t.TempDir())
-	o, first, committed := newOffsets(vfs.OS, &cfg), protocol.TopicGroup{Topic: "T", Group: "1"}, make(chan struct{})
+	o := newOffsets(vfs.OS, &cfg)
+	first := protocol.TopicGroup{Topic: "T", Group: "1"}
+	committed := make(chan struct{})
 	o.Commit(first, 0, 1)
 	o.Commit(protocol.TopicGroup{Topic: "T", Group: "2"}, 0, 1)
 	turn := 0
@@ -121,7 +124,8 @@ func TestCommitDuringCopy(t *testing.T) {
 
 func TestOffsetLimits(t *testing.T) {
 	t.Parallel()
-	known, unknown := protocol.TopicGroup{Topic: "T", Group: "g"}, protocol.TopicGroup{Topic: "T", Group: "new"}
+	known := protocol.TopicGroup{Topic: "T", Group: "g"}
+	unknown := protocol.TopicGroup{Topic: "T", Group: "new"}
 	for name, add := range map[string]func(o *Offsets, i int){
 		"commits": func(o *Offsets, i int) { o.Commit(known, int32(i), 1) },
 		"pulls":   func(o *Offsets, i int) { o.SetPullOffset(known, int32(i), 1) },
@@ -164,7 +168,8 @@ func TestOffsetLimits(t *testing.T) {
 func TestPage(t *testing.T) {
 	t.Parallel()
 	version := protocol.DataVersion{Timestamp: 5, Counter: 3}
-	same, other := string(protocol.Marshal(&version)), string(protocol.Marshal(&protocol.DataVersion{Counter: 4}))
+	same := string(protocol.Marshal(&version))
+	other := string(protocol.Marshal(&protocol.DataVersion{Counter: 4}))
 	for _, tc := range []struct {
 		name     string
 		request  protocol.Fields
@@ -214,7 +219,8 @@ func TestKnownTopics(t *testing.T) {
 func TestCreateTogether(t *testing.T) {
 	t.Parallel()
 	cfg := brokertest.Config(t.TempDir())
-	table, told := newTopics(vfs.OS, func() *config.Config { return &cfg }, slog.Default(), func(...string) {}), [][]string{}
+	table := newTopics(vfs.OS, func() *config.Config { return &cfg }, slog.Default(), func(...string) {})
+	told := [][]string{}
 	table.onChange = func(names ...string) { told = append(told, names) }
 	var clients sync.WaitGroup
 	table.changing.Lock()

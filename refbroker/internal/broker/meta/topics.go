@@ -93,7 +93,9 @@ func (t *Topics) addSystemTopics() {
 	const rw = protocol.PermRead | protocol.PermWrite
 	add := func(name string, queues, perm int32) {
 		c := protocol.NewTopicConfig(name)
-		c.ReadQueueNums, c.WriteQueueNums, c.Perm = queues, queues, perm
+		c.ReadQueueNums = queues
+		c.WriteQueueNums = queues
+		c.Perm = perm
 		t.table[name] = newTopic(c, nil)
 		t.system[name] = true
 	}
@@ -163,7 +165,8 @@ func (t *Topics) change(f func() (names []string, changed bool)) {
 	t.mu.Lock()
 	for _, f := range all {
 		more, did := f()
-		names, changed = append(names, more...), changed || did
+		names = append(names, more...)
+		changed = changed || did
 	}
 	if changed {
 		t.version.Next(t.version.StateVersion, time.Now().UnixMilli())
@@ -199,9 +202,11 @@ func (t *Topics) CreateFromTemplate(
 		c.WriteQueueNums = max(0, min(queues, parent.WriteQueueNums))
 		c.ReadQueueNums = c.WriteQueueNums
 		c.Perm = parent.Perm &^ protocol.PermInherit
-		c.TopicSysFlag, c.TopicFilterType = sysFlag, parent.TopicFilterType
+		c.TopicSysFlag = sysFlag
+		c.TopicFilterType = parent.TopicFilterType
 		maps.Copy(c.Attributes, attributes)
-		result, isNew = t.place(c), true
+		result = t.place(c)
+		isNew = true
 		return []string{result.TopicName}, true
 	})
 	return result, isNew
@@ -215,7 +220,10 @@ func (t *Topics) Ensure(name string, queues, perm int32, order bool, sysFlag int
 	}
 	t.change(func() ([]string, bool) {
 		c := protocol.NewTopicConfig(name)
-		c.ReadQueueNums, c.WriteQueueNums, c.Perm, c.TopicSysFlag = queues, queues, perm, sysFlag
+		c.ReadQueueNums = queues
+		c.WriteQueueNums = queues
+		c.Perm = perm
+		c.TopicSysFlag = sysFlag
 		old := t.table[name]
 		if old != nil {
 			c = old.TopicConfig
@@ -241,7 +249,8 @@ func (t *Topics) EnsureRetryTopic(g *protocol.SubscriptionGroupConfig, order boo
 			return nil, false
 		}
 		c := old.TopicConfig
-		c.ReadQueueNums, c.WriteQueueNums = g.RetryQueueNums, max(c.WriteQueueNums, g.RetryQueueNums)
+		c.ReadQueueNums = g.RetryQueueNums
+		c.WriteQueueNums = max(c.WriteQueueNums, g.RetryQueueNums)
 		result = t.place(c)
 		return []string{result.TopicName}, true
 	})
@@ -559,7 +568,8 @@ func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]b
 			retyped = append(retyped, name)
 		}
 	}
-	t.version, t.unverified = f.DataVersion, false
+	t.version = f.DataVersion
+	t.unverified = false
 	t.mu.Unlock()
 	t.lost.Store(false)
 	t.save()

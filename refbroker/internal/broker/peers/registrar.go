@@ -174,7 +174,10 @@ func (n *Registrar) enqueue(change func(*nameServerLink)) {
 // AnnounceRole registers the broker with all its topics after a change of role, without waiting.
 func (n *Registrar) AnnounceRole() {
 	n.suspended.Store(false)
-	n.enqueue(func(l *nameServerLink) { l.all, l.joining = true, true })
+	n.enqueue(func(l *nameServerLink) {
+		l.all = true
+		l.joining = true
+	})
 }
 
 // Await waits, for at most limit, until the registration of all earlier changes has succeeded or failed at each name server. It
@@ -266,11 +269,14 @@ func (l *nameServerLink) takeJoined() bool {
 // register sends the changes since the last successful registration.
 func (l *nameServerLink) register(ctx context.Context) error {
 	l.mu.Lock()
-	names, change, whole := l.names, l.requested, l.all
+	names := l.names
+	change := l.requested
+	whole := l.all
 	if whole {
 		names = nil
 	}
-	l.all, l.names = false, nil
+	l.all = false
+	l.names = nil
 	l.mu.Unlock()
 	if !whole && len(names) == 0 {
 		return nil
@@ -283,7 +289,8 @@ func (l *nameServerLink) register(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
-		l.all, l.failed = true, change
+		l.all = true
+		l.failed = change
 	} else {
 		l.done = change
 	}
@@ -303,7 +310,9 @@ func (l *nameServerLink) buildCommand(names []string, change uint64) (*protocol.
 			l.mu.Unlock()
 			return cmd, change
 		}
-		names, change, l.names = append(names, late...), l.requested, nil
+		names = append(names, late...)
+		change = l.requested
+		l.names = nil
 		l.mu.Unlock()
 	}
 }
@@ -401,9 +410,11 @@ func (n *Registrar) RegisterCommand(names []string) *protocol.Command {
 			TopicQueueMappingInfoMap:   n.Topics.MappingInfos(all),
 		},
 	}
-	body, compressed := table.Encode(cfg.CompressedRegister), cfg.CompressedRegister
+	body := table.Encode(cfg.CompressedRegister)
+	compressed := cfg.CompressedRegister
 	if !compressed && len(body) > maxUncompressedBody {
-		body, compressed = table.Encode(true), true
+		body = table.Encode(true)
+		compressed = true
 	}
 	h := &protocol.RegisterBrokerRequestHeader{
 		ClusterName: cfg.BrokerClusterName, BrokerAddr: n.Role.Addr(), BrokerName: cfg.BrokerName, BrokerID: n.Role.BrokerID(),
@@ -478,7 +489,8 @@ func (n *Registrar) SendHeartbeats() {
 	cmd := n.NewCommand(protocol.CodeBrokerHeartbeat)
 	if cfg.CompatibleWithOldNameSrv {
 		_, version := n.Topics.Select(nil)
-		cmd.Code, cmd.Body = protocol.CodeQueryDataVersion, protocol.Marshal(&version)
+		cmd.Code = protocol.CodeQueryDataVersion
+		cmd.Body = protocol.Marshal(&version)
 	}
 	for _, ns := range n.Addresses() {
 		if err := n.Client.Oneway(ns, cmd); err != nil {

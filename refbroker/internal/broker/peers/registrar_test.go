@@ -20,9 +20,11 @@ import (
 // newTestRegistrar returns a Registrar that has not registered yet, and its topics.
 func newTestRegistrar(t *testing.T, nameServer string) (n *Registrar, all *meta.Topics) {
 	t.Helper()
-	cfg, stop := brokertest.Config(t.TempDir()), make(chan struct{})
+	cfg := brokertest.Config(t.TempDir())
+	stop := make(chan struct{})
 	cfg.NamesrvAddr = nameServer
-	live, client := conf.NewLive(&cfg, nil), remoting.NewClient(remoting.ClientOptions{})
+	live := conf.NewLive(&cfg, nil)
+	client := remoting.NewClient(remoting.ClientOptions{})
 	tabs, err := meta.New(vfs.OS, live.Get, brokertest.Log(t), func(names ...string) { n.RegisterTopics(names...) })
 	if err != nil || tabs.Load() != nil {
 		t.Fatal("no tables: ", err)
@@ -52,7 +54,8 @@ func TestRouteCache(t *testing.T) {
 	cache := NewRoutes(n)
 	resize := func(queues int32) {
 		c := protocol.NewTopicConfig("T")
-		c.ReadQueueNums, c.WriteQueueNums = queues, queues
+		c.ReadQueueNums = queues
+		c.WriteQueueNums = queues
 		all.Update(c)
 		brokertest.Eventually(t, "the queues at the name server", func() bool {
 			route, _ := cache.Fetch(t.Context(), "T")
@@ -147,7 +150,8 @@ func TestNameServersOfDNS(t *testing.T) {
 // registered with it: their table's new version would hide it from then on.
 func TestChangeWhileRegistering(t *testing.T) {
 	t.Parallel()
-	n, told := &Registrar{}, []string(nil)
+	n := &Registrar{}
+	told := []string(nil)
 	l := &nameServerLink{registrar: n, wakeup: make(chan struct{}, 1)}
 	n.links = []*nameServerLink{l}
 	n.request = func(names []string) *protocol.Command {

@@ -71,7 +71,8 @@ func (t *Routes) Refresh(topic string) <-chan struct{} {
 		known = &cachedRoute{}
 		t.cache[topic] = known
 	}
-	age, interval := time.Since(known.fetched), protocol.Millis(cfg.LoadBalancePollInterval)
+	age := time.Since(known.fetched)
+	interval := protocol.Millis(cfg.LoadBalancePollInterval)
 	if known.loading == nil && (age >= interval || known.queues == nil) {
 		known.loading = make(chan struct{})
 		go t.load(topic, known)
@@ -91,7 +92,8 @@ func (t *Routes) load(topic string, known *cachedRoute) {
 	defer t.mu.Unlock()
 	known.fetched = time.Now()
 	if err == nil {
-		known.queues, known.logical = readableQueues(topic, route), statictopic.Queues(topic, route)
+		known.queues = readableQueues(topic, route)
+		known.logical = statictopic.Queues(topic, route)
 	}
 	if len(known.queues) == 0 {
 		delete(t.cache, topic)
@@ -159,7 +161,8 @@ func readableQueues(topic string, route *protocol.TopicRouteData) []protocol.Mes
 // OtherMasters returns the addresses of the other groups' masters in a route, by broker name. near holds only the masters in the
 // same container.
 func (t *Routes) OtherMasters(route *protocol.TopicRouteData) (all, near map[string]string) {
-	all, near = map[string]string{}, map[string]string{}
+	all = map[string]string{}
+	near = map[string]string{}
 	beside := t.registrar.Config.Get().ContainerPeers()
 	for _, d := range route.BrokerDatas {
 		addr := d.BrokerAddrs[protocol.MasterID]

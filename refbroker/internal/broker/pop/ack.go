@@ -45,7 +45,8 @@ const checkpointLead = 1000
 func (p *Processor) ackHandler(f func(*ackCall) (code protocol.ResponseCode, remark string)) remoting.Handler {
 	return func(r *remoting.Request) {
 		c := remoting.Scratch[ackCall](r)
-		c.ackState, c.stored = ackState{p: p, r: r, detached: !p.Role.IsMaster()}, c.stored[:0]
+		c.ackState = ackState{p: p, r: r, detached: !p.Role.IsMaster()}
+		c.stored = c.stored[:0]
 		if c.detached { // the records are sent to another broker, which takes time
 			go c.run(f)
 			return
@@ -55,7 +56,8 @@ func (p *Processor) ackHandler(f func(*ackCall) (code protocol.ResponseCode, rem
 }
 
 func (c *ackCall) run(f func(*ackCall) (code protocol.ResponseCode, remark string)) {
-	code, remark := protocol.RespServiceNotAvailable, c.p.rejectReason()
+	code := protocol.RespServiceNotAvailable
+	remark := c.p.rejectReason()
 	if remark == "" {
 		code, remark = f(c)
 	}
@@ -144,7 +146,8 @@ func (c *ackCall) ackMessage() (protocol.ResponseCode, string) {
 
 // ackOne acknowledges the message that c.info names.
 func (c *ackCall) ackOne() {
-	c.ack.AckOffset, c.ack.AckOffsets = c.info.QueueOffset, c.ack.AckOffsets[:0]
+	c.ack.AckOffset = c.info.QueueOffset
+	c.ack.AckOffsets = c.ack.AckOffsets[:0]
 	c.writeRecord(c.info.ReviveQueueID, c.info.PopTime+c.info.InvisibleTime, protocol.TagPopAck, &c.ack)
 }
 
@@ -153,7 +156,10 @@ func (c *ackCall) ackOne() {
 func (c *ackCall) decodeTarget() (code protocol.ResponseCode, remark string) {
 	var h protocol.AckMessageRequestHeader
 	err := h.Decode(c.r.Fields)
-	topic, group, queue, offset := h.Topic, h.ConsumerGroup, h.QueueID, h.Offset
+	topic := h.Topic
+	group := h.ConsumerGroup
+	queue := h.QueueID
+	offset := h.Offset
 	if err == nil {
 		c.info, err = protocol.ParsePopInfo(h.ExtraInfo)
 	}
@@ -168,7 +174,8 @@ func (c *ackCall) decodeTarget() (code protocol.ResponseCode, remark string) {
 		return protocol.RespNoMessage, fmt.Sprintf("offset is illegal, key:%s@%d, commit:%d, store:%d~%d",
 			topic, queue, offset, first, end)
 	}
-	c.info.QueueID, c.info.QueueOffset = queue, offset
+	c.info.QueueID = queue
+	c.info.QueueOffset = offset
 	c.ack = protocol.PopAck{
 		BrokerName: c.info.BrokerName, Group: c.key.Group, Topic: c.key.Topic, QueueID: queue,
 		PopTime: c.info.PopTime, StartOffset: c.info.StartOffset, AckOffsets: c.ack.AckOffsets[:0],
@@ -178,7 +185,8 @@ func (c *ackCall) decodeTarget() (code protocol.ResponseCode, remark string) {
 
 // resolveQueue sets c.key. Its strings stay valid after the request.
 func (c *ackCall) resolveQueue(topic, group string, queue, revive int32) (protocol.ResponseCode, string) {
-	t, g := c.p.Topics.Get(topic), c.p.Groups.GetOrCreate(group)
+	t := c.p.Topics.Get(topic)
+	g := c.p.Groups.GetOrCreate(group)
 	switch {
 	case t == nil:
 		return protocol.RespTopicNotExist, meta.NoTopicRemark(topic)
@@ -321,7 +329,8 @@ func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
 	if code, remark := c.decodeTarget(); code != protocol.RespSuccess {
 		return code, remark
 	}
-	now, info := time.Now().UnixMilli(), &c.info
+	now := time.Now().UnixMilli()
+	info := &c.info
 	if info.ReviveQueueID == protocol.OrderedReviveQueue {
 		c.setChangeResponse(info.PopTime, now+invisible-info.PopTime)
 		c.changeOrdered(now+invisible, h.Suspend)

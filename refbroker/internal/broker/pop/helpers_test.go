@@ -119,7 +119,8 @@ func (p *peer) awaitHeldPops(n int64) {
 
 // withManualRevive configures one revive queue, which only the test processes.
 func withManualRevive(c *config.Config) {
-	c.ReviveInterval, c.ReviveQueueNum = time.Hour.Milliseconds(), 1
+	c.ReviveInterval = time.Hour.Milliseconds()
+	c.ReviveQueueNum = 1
 }
 
 // reviveUntil runs the reviver until a retry topic has n messages. Messages that were acknowledged before are

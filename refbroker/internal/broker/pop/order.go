@@ -81,7 +81,8 @@ func (o *orderInfoTable) recordPop(k QueueKey, h *protocol.PopMessageRequestHead
 	if old != nil {
 		p.Delivered = deliveryCounts(old, p)
 	}
-	o.table[k], o.dirty = p, true
+	o.table[k] = p
+	o.dirty = true
 	o.armTimer(k, p)
 	return appendDeliveryCounts(text, k, p)
 }
@@ -143,7 +144,8 @@ func (o *orderInfoTable) ack(k QueueKey, offset, popTime, at int64) int64 {
 	case p.PopTime > popTime:
 		return orderStale
 	}
-	next, found := p.Offset(len(p.Offsets)-1)+1, false
+	next := p.Offset(len(p.Offsets)-1) + 1
+	found := false
 	for i := len(p.Offsets) - 1; i >= 0; i-- {
 		at := p.Offset(i)
 		if at == offset {
@@ -178,7 +180,8 @@ func (o *orderInfoTable) setVisibleTime(k QueueKey, offset, popTime, at int64, s
 		if p.NextVisible == nil {
 			p.NextVisible = map[int64]int64{}
 		}
-		p.NextVisible[offset], o.dirty = at, true
+		p.NextVisible[offset] = at
+		o.dirty = true
 		p.Suspended &^= 1 << i
 		if suspend {
 			p.Suspended |= 1 << i

@@ -121,7 +121,8 @@ func (p *Processor) notification(r *remoting.Request) {
 // Wake responds, or continues to wait.
 func (c *notificationCall) Wake() {
 	c.runs++
-	has, full := c.probe.hasMessages(), false
+	has := c.probe.hasMessages()
+	full := false
 	if !has {
 		code := c.probe.p.heldNotifications.hold(c, c.probe, c.deadline, c.runs)
 		if code == protocol.RespSuccess {

@@ -19,7 +19,9 @@ import (
 // admit returns an error if popping from a queue of t, or from all of them if queue is negative,
 // would add to a full table of offsets or of POP state.
 func (p *Processor) admit(t *meta.Topic, group string, queue int32) error {
-	k, first, last := protocol.TopicGroup{Topic: t.TopicName, Group: group}, queue, queue
+	k := protocol.TopicGroup{Topic: t.TopicName, Group: group}
+	first := queue
+	last := queue
 	if queue < 0 {
 		first, last = 0, t.ReadQueueNums-1
 	}
@@ -57,7 +59,8 @@ func (p *Processor) admitRetryTopic(k protocol.TopicGroup, queue int32) error {
 func decodeHeader(h *protocol.PopMessageRequestHeader, fields protocol.Fields, now int64) error {
 	err := h.Decode(fields)
 	h.QueueID = max(h.QueueID, -1)
-	h.InvisibleTime, h.PollTime = protocol.ClampMillis(h.InvisibleTime), protocol.ClampMillis(h.PollTime)
+	h.InvisibleTime = protocol.ClampMillis(h.InvisibleTime)
+	h.PollTime = protocol.ClampMillis(h.PollTime)
 	h.BornTime = cmp.Or(protocol.ClampMillis(h.BornTime), now)
 	if h.Expression == "" { // all messages, whatever the type of the expression
 		h.ExpressionType = ""
@@ -123,7 +126,11 @@ func newPopBody() *popBody {
 			p.results[i].Release()
 		}
 		clear(p.segments)
-		p.used, p.segments, p.text, p.messages, p.bytes = 0, p.segments[:0], p.text[:0], 0, 0
+		p.used = 0
+		p.segments = p.segments[:0]
+		p.text = p.text[:0]
+		p.messages = 0
+		p.bytes = 0
 		popBodies.Put(p)
 	}
 	return p
@@ -185,7 +192,8 @@ const timeoutMargin = 50
 
 // pollDeadline returns when a held request times out. born is in ms since the epoch, wait in ms.
 func pollDeadline(now time.Time, born, wait int64) time.Time {
-	born, wait = protocol.ClampMillis(born), protocol.ClampMillis(wait)
+	born = protocol.ClampMillis(born)
+	wait = protocol.ClampMillis(wait)
 	left := min(born+wait-now.UnixMilli(), wait, time.Hour.Milliseconds()) - timeoutMargin
 	return now.Add(protocol.Millis(left))
 }
@@ -204,7 +212,8 @@ func (c *popCall) resolve() (code protocol.ResponseCode, remark string) {
 
 // validate rejects a request that has timed out or is malformed, and any pop if the timer is disabled.
 func (c *popCall) validate(now int64) (protocol.ResponseCode, string) {
-	cfg, h := c.p.Config.Get(), &c.h
+	cfg := c.p.Config.Get()
+	h := &c.h
 	switch {
 	case now-h.BornTime-h.PollTime > 500:
 		return protocol.RespPollingTimeout, "the broker[" + cfg.BrokerIP1 + "] pop message is timeout too much"
@@ -359,8 +368,11 @@ func (c *popCall) begin() {
 	if !c.h.Order {
 		revive = int32(c.p.queues.nextReviveQueue.Add(1) % uint32(c.p.reviveQueues()))
 	}
-	c.body, c.status = newPopBody(), store.PutOK
-	c.starts, c.offsets, c.counts = c.starts[:0], c.offsets[:0], c.counts[:0]
+	c.body = newPopBody()
+	c.status = store.PutOK
+	c.starts = c.starts[:0]
+	c.offsets = c.offsets[:0]
+	c.counts = c.counts[:0]
 	c.out = protocol.PopMessageResponseHeader{PopTime: time.Now().UnixMilli(), InvisibleTime: c.h.InvisibleTime, ReviveQueueID: revive}
 }
 
@@ -368,7 +380,8 @@ func (c *popCall) begin() {
 // of the calls, so that they do not starve. The group's priority factor keeps low priorities from starving in the
 // same way.
 func (c *popCall) collect() {
-	cfg, chance := c.p.Config.Get(), rand.Int32N(100)
+	cfg := c.p.Config.Get()
+	chance := rand.Int32N(100)
 	c.byPriority = c.topic.Priority && !c.h.Order && int(chance) < meta.PriorityFactor(c.group)
 	early := int(chance) < cfg.PopFromRetry
 	if c.byPriority {
@@ -390,7 +403,8 @@ func (c *popCall) collect() {
 // popRetryTopics pops from one of the group's retry topics for c.topic. It does not mix the two versions of the retry topic in
 // one response, because clients cannot tell their messages apart.
 func (c *popCall) popRetryTopics(chance int32) {
-	versions, before := c.p.Config.Get().RetryTopicVersions(), c.body.messages
+	versions := c.p.Config.Get().RetryTopicVersions()
+	before := c.body.messages
 	for i := range versions {
 		version := versions[(int(chance)+i)%len(versions)]
 		c.name = protocol.AppendPopRetryTopic(c.name[:0], version, c.topic.TopicName, c.group.GroupName)
@@ -404,7 +418,8 @@ func (c *popCall) popRetryTopics(chance int32) {
 // a random queue, so that a backlog in the first queues does not starve the other queues.
 func (c *popCall) popTopic(t *meta.Topic, retry int32) {
 	n := t.ReadQueueNums
-	from, step := rand.Int32N(max(1, n)), int32(1)
+	from := rand.Int32N(max(1, n))
+	step := int32(1)
 	switch {
 	case c.byPriority && c.p.Config.Get().PriorityOrderAsc:
 		from, step = n-1, -1
@@ -425,17 +440,21 @@ func (c *popCall) replyFound() {
 	if c.out.RestNum > 0 {
 		c.p.heldPops.wakeOne(QueueKey{c.key(), c.h.QueueID})
 	}
-	c.out.StartOffsetInfo, c.out.MsgOffsetInfo = protocol.UnsafeString(c.starts), protocol.UnsafeString(c.offsets)
+	c.out.StartOffsetInfo = protocol.UnsafeString(c.starts)
+	c.out.MsgOffsetInfo = protocol.UnsafeString(c.offsets)
 	c.out.OrderCountInfo = protocol.UnsafeString(c.counts)
 	resp := c.r.Response()
-	resp.Remark, resp.Header = store.Found.String(), &c.out
+	resp.Remark = store.Found.String()
+	resp.Header = &c.out
 	c.body.reply(c.r, resp)
 }
 
 // reply responds without messages, but with the header, which clients need in any case.
 func (c *popCall) reply(code protocol.ResponseCode, remark string) {
 	resp := c.r.Response()
-	resp.Status, resp.Remark, resp.Header = code, remark, &c.out
+	resp.Status = code
+	resp.Remark = remark
+	resp.Header = &c.out
 	c.r.Reply(resp)
 }
 

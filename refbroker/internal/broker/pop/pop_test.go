@@ -145,7 +145,8 @@ func TestPopFewerQueues(t *testing.T) {
 		if err := h.Decode(changed.Fields); err != nil {
 			t.Fatal(err)
 		}
-		last.PopTime, last.InvisibleTime = h.PopTime, h.InvisibleTime
+		last.PopTime = h.PopTime
+		last.InvisibleTime = h.InvisibleTime
 		p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G"+order, "T", &last), nil)
 		c.ReadQueueNums = 4
 		p.b.tables.Topics.Update(c)
@@ -188,7 +189,8 @@ func TestPopWaits(t *testing.T) {
 	if got := <-sized; got.Code != 0 || got.Bodies()[0] != "a6" {
 		t.Errorf("sized: code %d %s, %v", got.Code, got.Remark, got.Bodies())
 	}
-	first, second := p.GoPop(brokertest.PopFields("H", "T", append(wait, "queueId", "0")...)), p.GoPop(brokertest.PopFields("H", "T", append(wait, "queueId", "0")...))
+	first := p.GoPop(brokertest.PopFields("H", "T", append(wait, "queueId", "0")...))
+	second := p.GoPop(brokertest.PopFields("H", "T", append(wait, "queueId", "0")...))
 	p.awaitHeldPops(2)
 	if got := p.Pop("H", "T", append(wait, "queueId", "0")...); got.Code != protocol.RespPollingFull {
 		t.Errorf("one more than popPollingSize: code %d %s", got.Code, got.Remark)
@@ -253,7 +255,8 @@ func TestPopLarge(t *testing.T) {
 	}
 	p.b.awaitDispatch()
 	peeked := brokertest.DecodePull(t, p.MustCall(protocol.CodePeekMessage, brokertest.PopFields("G", "T"), nil))
-	first, second := p.Pop("G", "T"), p.Pop("G", "T")
+	first := p.Pop("G", "T")
+	second := p.Pop("G", "T")
 	if len(peeked.Messages) != 3 || len(first.Messages) != 3 || first.Header.RestNum != 1 || len(second.Messages) != 1 {
 		t.Errorf("%d messages, %d left, then %d; %d were seen before", len(first.Messages), first.Header.RestNum, len(second.Messages), len(peeked.Messages))
 	}
@@ -399,11 +402,14 @@ func TestHeldPopsSeeConfigChanges(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	c := protocol.NewTopicConfig("T")
-	c.ReadQueueNums, c.WriteQueueNums = 1, 1
+	c.ReadQueueNums = 1
+	c.WriteQueueNums = 1
 	p.b.tables.Topics.Update(c)
-	waiting, off := p.GoPop(brokertest.PopFields("G", "T", "pollTime", "60000")), p.GoPop(brokertest.PopFields("off", "T", "pollTime", "60000"))
+	waiting := p.GoPop(brokertest.PopFields("G", "T", "pollTime", "60000"))
+	off := p.GoPop(brokertest.PopFields("off", "T", "pollTime", "60000"))
 	p.awaitHeldPops(2)
-	c.ReadQueueNums, c.WriteQueueNums = 2, 2
+	c.ReadQueueNums = 2
+	c.WriteQueueNums = 2
 	p.b.tables.Topics.Update(c)
 	g := protocol.NewSubscriptionGroupConfig("off")
 	g.ConsumeEnable = false
@@ -422,7 +428,8 @@ func TestPopFromAnyQueue(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	c := protocol.NewTopicConfig("T")
-	c.ReadQueueNums, c.WriteQueueNums = 200, 200
+	c.ReadQueueNums = 200
+	c.WriteQueueNums = 200
 	p.b.tables.Topics.Update(c)
 	for queue := range c.ReadQueueNums {
 		p.Send("T", queue, "m", "")
@@ -516,7 +523,9 @@ func TestCanceledPops(t *testing.T) {
 		p.Pop(group, "T")
 		return p.GoPop(brokertest.PopFields(group, "T", "pollTime", "100000", "pollId", id))
 	}
-	canceled, unregistered, other := hold("G", "1"), hold("H", "2"), hold("G", "2")
+	canceled := hold("G", "1")
+	unregistered := hold("H", "2")
+	other := hold("G", "2")
 	p.awaitHeldPops(3)
 	stranger := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer stranger.Close()

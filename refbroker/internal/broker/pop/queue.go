@@ -185,7 +185,9 @@ func (c *popCall) countRemaining(k QueueKey) bool {
 // popLockedQueue pops from a queue and unlocks it.
 func (c *popCall) popLockedQueue(k QueueKey, q *queueState, retry int32) {
 	defer q.mu.Unlock()
-	p, cfg, id := c.p, c.p.Config.Get(), k.Queue
+	p := c.p
+	cfg := c.p.Config.Get()
+	id := k.Queue
 	if p.Topics.Get(k.Topic) == nil { // the topic was deleted meanwhile; it may be created again, without offsets
 		return
 	}
@@ -271,7 +273,8 @@ func (c *popCall) read(k QueueKey, at int64, res *store.GetResult) int64 {
 	switch res.Status {
 	case store.OffsetTooSmall, store.OffsetOverflowBadly, store.OffsetFoundNull:
 		if res.Next != at {
-			at, q.Offset = res.Next, res.Next
+			at = res.Next
+			q.Offset = res.Next
 			c.p.Offsets.Commit(k.TopicGroup, k.Queue, at)
 			c.p.Store.Get(q, res)
 		}
@@ -377,7 +380,9 @@ func (c *popCall) rewriteTopic(records []byte, info *protocol.PopInfo) {
 			c.name = info.Append(c.name[:0])
 			c.props = protocol.AppendProperty(c.props, protocol.PropPopCK, protocol.UnsafeString(c.name))
 		}
-		m.Topic, m.Version, m.Properties = c.topic.TopicName, 0, protocol.UnsafeString(c.props)
+		m.Topic = c.topic.TopicName
+		m.Version = 0
+		m.Properties = protocol.UnsafeString(c.props)
 		body.text = protocol.AppendMessage(body.text, &m)
 		if len(body.text) > from {
 			body.segments = append(body.segments, body.text[from:])

@@ -211,7 +211,8 @@ func (v *reviver) handleRecord(m *protocol.Message, at int64) {
 		p.BrokerName = cmp.Or(p.BrokerName, v.p.Config.Get().BrokerName)
 		v.seen = max(v.seen, p.Due()-checkpointLead)
 		if v.byKey[p.key()] == nil {
-			v.pending, v.byKey[p.key()] = append(v.pending, p), p
+			v.pending = append(v.pending, p)
+			v.byKey[p.key()] = p
 			v.p.Metrics.CountReviveRead(tag, p.Group, p.Topic, v.queue)
 		}
 	case protocol.TagPopAck, protocol.TagPopBatchAck:
@@ -292,7 +293,9 @@ func (v *reviver) postpone(ck *protocol.PopCheckpoint, cause error) error {
 		return nil
 	}
 	later := *ck
-	later.BitMap, later.Num, later.Diffs = 0, 0, nil
+	later.BitMap = 0
+	later.Num = 0
+	later.Diffs = nil
 	for i := range int(ck.Num) {
 		if ck.Done(i) {
 			continue
@@ -354,7 +357,10 @@ func (v *reviver) reviveLocal(ck *protocol.PopCheckpoint, offset int64) error {
 // putRetry stores a message in the group's retry topic.
 func (v *reviver) putRetry(ck *protocol.PopCheckpoint, m *protocol.Message) error {
 	p := v.p
-	m.Topic, m.QueueID, m.Version, m.PreparedTransactionOffset = p.ensureRetryTopic(ck), 0, 0, 0
+	m.Topic = p.ensureRetryTopic(ck)
+	m.QueueID = 0
+	m.Version = 0
+	m.PreparedTransactionOffset = 0
 	if !ck.Suspend {
 		m.ReconsumeTimes = protocol.Increment(m.ReconsumeTimes)
 	}
@@ -520,12 +526,14 @@ func (r *reviveRecord) build(p *Processor, queue int32, due int64, tag string, w
 		Topic: p.Topics.ReviveTopic(), QueueID: queue, Body: r.body, BornTimestamp: time.Now().UnixMilli(), BornHost: p.Store.Host(),
 	}
 	if !p.Role.IsMaster() { // another broker stores the record, with its own timer
-		r.props, r.m.Properties = props, protocol.UnsafeString(props)
+		r.props = props
+		r.m.Properties = protocol.UnsafeString(props)
 		return store.PutOK
 	}
 	when := put.TimerAt(protocol.UnsafeString(r.due), false)
 	props, _, status := when.Divert(p.Timer, p.Config.Get(), &r.m, props)
-	r.props, r.m.Properties = props, protocol.UnsafeString(props)
+	r.props = props
+	r.m.Properties = protocol.UnsafeString(props)
 	return status
 }
 
@@ -539,10 +547,18 @@ func appendReviveKey(dst []byte, what any) []byte {
 	offsets := one[:]
 	switch v := what.(type) {
 	case *protocol.PopCheckpoint:
-		topic, group, broker, queue, popTime = v.Topic, v.Group, v.BrokerName, v.QueueID, v.PopTime
+		topic = v.Topic
+		group = v.Group
+		broker = v.BrokerName
+		queue = v.QueueID
+		popTime = v.PopTime
 		one[0] = v.StartOffset
 	case *protocol.PopAck:
-		topic, group, broker, queue, popTime = v.Topic, v.Group, v.BrokerName, v.QueueID, v.PopTime
+		topic = v.Topic
+		group = v.Group
+		broker = v.BrokerName
+		queue = v.QueueID
+		popTime = v.PopTime
 		one[0] = v.AckOffset
 		if len(v.AckOffsets) > 0 {
 			offsets = v.AckOffsets

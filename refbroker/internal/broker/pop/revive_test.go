@@ -209,7 +209,8 @@ func TestPopFromDeleted(t *testing.T) {
 	p := startPeer(t, withManualRevive)
 	p.Send("T", 0, "old", "")
 	p.popDue(1)
-	old, k := p.b.tables.Topics.Get("T"), QueueKey{protocol.TopicGroup{Topic: "T", Group: "G"}, 0}
+	old := p.b.tables.Topics.Get("T")
+	k := QueueKey{protocol.TopicGroup{Topic: "T", Group: "G"}, 0}
 	q := p.b.pop.queues.queue(k)
 	q.mu.Lock() // a pop is under way
 	deleted := make(chan struct{})

@@ -135,7 +135,8 @@ func (c *coldReads) count(group string, bytes int64) {
 
 // endInterval adapts the limits, if that is enabled, and resets the counts.
 func (c *coldReads) endInterval() {
-	cfg, forget := c.Config.Get(), time.Now().Add(-coldReaderTTL).UnixMilli()
+	cfg := c.Config.Get()
+	forget := time.Now().Add(-coldReaderTTL).UnixMilli()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cfg.ColdCtrStrategyEnable {
@@ -193,7 +194,8 @@ func (c *coldReads) trend(cfg *config.Config) float64 {
 	for _, room := range c.headroom {
 		sum += room
 	}
-	last, before := c.headroom[periods-1], c.headroom[periods-2]
+	last := c.headroom[periods-1]
+	before := c.headroom[periods-2]
 	return 0.5*last + 0.3*sum + 0.2*(last-before)
 }
 

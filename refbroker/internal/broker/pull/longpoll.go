@@ -51,7 +51,8 @@ func (d deadlines) Less(i, j int) bool { return d[i].deadline.Before(d[j].deadli
 
 func (d deadlines) Swap(i, j int) {
 	d[i], d[j] = d[j], d[i]
-	d[i].due, d[j].due = i, j
+	d[i].due = i
+	d[j].due = j
 }
 
 func (d *deadlines) Push(c any) {
@@ -146,7 +147,8 @@ func (h *heldPulls) remove(c *pullCall) {
 	key := queueKey{c.key.Topic, c.h.QueueID}
 	waiting := h.queues[key]
 	last := len(waiting) - 1
-	waiting[c.slot], waiting[last].slot = waiting[last], c.slot
+	waiting[c.slot] = waiting[last]
+	waiting[last].slot = c.slot
 	waiting[last] = nil
 	h.queues[key] = waiting[:last]
 	if last == 0 {
@@ -179,7 +181,8 @@ func (h *heldPulls) takeIf(key queueKey, match func(*pullCall) bool) []*pullCall
 
 // takeLocked is takeIf for a caller that holds mu. It uses the memory of buffer.
 func (h *heldPulls) takeLocked(buffer []*pullCall, key queueKey, match func(*pullCall) bool) []*pullCall {
-	waiting, taken := h.queues[key], buffer[:0]
+	waiting := h.queues[key]
+	taken := buffer[:0]
 	kept := waiting[:0]
 	for _, c := range waiting {
 		if match(c) {
@@ -212,7 +215,8 @@ func (h *heldPulls) onArrival(a store.Arrival) {
 	crowded := len(h.queues[key]) > CrowdedQueue
 	taken := h.takeLocked(buffer[:], key, func(c *pullCall) bool { return a.Offset > c.h.QueueOffset && (crowded || c.matches(&a)) })
 	if a.Inline && len(h.inline)+len(taken) <= maxInline {
-		h.inline, taken = append(h.inline, taken...), nil
+		h.inline = append(h.inline, taken...)
+		taken = nil
 	}
 	h.mu.Unlock()
 	h.ready.Add(taken...)

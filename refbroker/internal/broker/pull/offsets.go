@@ -14,7 +14,8 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 	var h protocol.UpdateConsumerOffsetRequestHeader
 	err := h.Decode(r.Fields)
 	k := protocol.TopicGroup{Topic: h.Topic, Group: h.ConsumerGroup}
-	queue, offset := h.QueueID, h.CommitOffset
+	queue := h.QueueID
+	offset := h.CommitOffset
 	history, ok := p.resolveHistory(r, k.Topic, queue)
 	if !ok {
 		return
@@ -25,7 +26,8 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 			go p.commitRemote(r, k, part, statictopic.Physical(part, offset)) // the reader must not wait for that broker
 			return
 		}
-		queue, offset = part.QueueID, statictopic.Physical(part, offset)
+		queue = part.QueueID
+		offset = statictopic.Physical(part, offset)
 	}
 	t := p.Topics.Get(k.Topic)
 	switch {

@@ -107,7 +107,8 @@ func (c *pullCall) run() {
 	c.out = protocol.PullMessageResponseHeader{}
 	if code, remark := c.resolve(); code != protocol.RespSuccess {
 		resp := c.r.Response()
-		resp.Status, resp.Remark = code, remark
+		resp.Status = code
+		resp.Remark = remark
 		if c.out.ForbiddenType != 0 {
 			resp.Header = &c.out
 		}
@@ -133,7 +134,8 @@ func (c *pullCall) Wake() {
 		c.r.Ignore()
 		return
 	}
-	c.woken, c.r.Held = true, true
+	c.woken = true
+	c.r.Held = true
 	c.run()
 }
 
@@ -280,7 +282,9 @@ func (c *pullCall) read(res *store.GetResult) {
 	h := &c.h
 	if c.p.Config.Get().UseServerSideResetOffset {
 		if at, ok := c.p.Offsets.TakeReset(c.key, h.QueueID); ok {
-			res.Status, res.Next, res.SuggestSlave = store.OffsetReset, at, false
+			res.Status = store.OffsetReset
+			res.Next = at
+			res.SuggestSlave = false
 			res.Min = c.p.Store.MinOffset(c.key.Topic, h.QueueID)
 			res.Max = c.p.Store.MaxOffset(c.key.Topic, h.QueueID)
 			return
@@ -342,7 +346,9 @@ func (c *pullCall) respond(body *pullBody) {
 	}
 	c.p.Stats.CountGet(c.key, int64(res.Messages), int64(res.Bytes), code == protocol.RespSuccess)
 	resp := c.r.Response()
-	resp.Status, resp.Remark, resp.Header = code, res.Status.String(), &c.out
+	resp.Status = code
+	resp.Remark = res.Status.String()
+	resp.Header = &c.out
 	if code != protocol.RespSuccess {
 		body.release()
 		c.r.Reply(resp)

@@ -33,7 +33,8 @@ func (f duringRead) MatchRecord([]byte) bool {
 func TestCommitDuringPull(t *testing.T) {
 	t.Parallel()
 	cfg := brokertest.Config(storetest.TempDir(t))
-	live, host := conf.NewLive(&cfg, nil), netip.MustParseAddrPort("127.0.0.1:1")
+	live := conf.NewLive(&cfg, nil)
+	host := netip.MustParseAddrPort("127.0.0.1:1")
 	tabs, err := meta.New(vfs.OS, live.Get, brokertest.Log(t), nil)
 	s, openErr := store.Open(cfg.Storage, store.Options{Log: brokertest.Log(t), Host: host})
 	if err != nil || openErr != nil || s.Start() != nil {
@@ -43,9 +44,11 @@ func TestCommitDuringPull(t *testing.T) {
 	s.Append(&protocol.Message{Topic: "T", Body: []byte("m"), BornHost: host})
 	brokertest.Eventually(t, "dispatch", func() bool { return s.MaxOffset("T", 0) == 1 })
 
-	k, committed := protocol.TopicGroup{Topic: "T", Group: "g"}, tabs.Offsets
+	k := protocol.TopicGroup{Topic: "T", Group: "g"}
+	committed := tabs.Offsets
 	c := pullCall{h: protocol.PullMessageRequestHeader{MaxMsgNums: 1, SysFlag: protocol.PullCommitOffset, CommitOffset: 1}}
-	c.p, c.key = New(Deps{Config: live, Store: s, Offsets: committed, Stats: stats.New(nil)}), k
+	c.p = New(Deps{Config: live, Store: s, Offsets: committed, Stats: stats.New(nil)})
+	c.key = k
 	c.filter = duringRead(func() {
 		if at := committed.Query(k, 0); at != 1 {
 			t.Errorf("during the pull the group is at %d, want 1", at)
@@ -87,8 +90,10 @@ func TestColdLimitsAdapt(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cfg := config.Default()
-			cfg.ColdCtrStrategyEnable, cfg.UsePIDColdCtrStrategy = true, tc.pid
-			cfg.CgColdReadThreshold, cfg.GlobalColdReadThreshold = 100, 1000
+			cfg.ColdCtrStrategyEnable = true
+			cfg.UsePIDColdCtrStrategy = tc.pid
+			cfg.CgColdReadThreshold = 100
+			cfg.GlobalColdReadThreshold = 1000
 			c := New(Deps{Config: conf.NewLive(&cfg, nil)}).cold
 			if tc.fixed {
 				c.limits["g"] = 100

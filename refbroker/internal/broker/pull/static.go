@@ -20,7 +20,8 @@ func (c *pullCall) toPart() (protocol.ResponseCode, string) {
 	if meta.PhysicalOnly(c.r.Fields) {
 		return protocol.RespSuccess, ""
 	}
-	c.logical, c.history = h.QueueID, statictopic.LedHistory(&m.Mapping, h.QueueID)
+	c.logical = h.QueueID
+	c.history = statictopic.LedHistory(&m.Mapping, h.QueueID)
 	c.part = c.history.At(h.QueueOffset)
 	if c.part == nil {
 		return meta.NotLeader(m, h.QueueID)
@@ -30,7 +31,8 @@ func (c *pullCall) toPart() (protocol.ResponseCode, string) {
 	} else {
 		h.SysFlag &^= protocol.PullCommitOffset // the client also commits the offset in a separate request
 	}
-	h.QueueID, h.QueueOffset = c.part.QueueID, statictopic.Physical(c.part, h.QueueOffset)
+	h.QueueID = c.part.QueueID
+	h.QueueOffset = statictopic.Physical(c.part, h.QueueOffset)
 	return protocol.RespSuccess, ""
 }
 
@@ -56,9 +58,11 @@ func (c *pullCall) forward() {
 		return
 	}
 	reply := c.r.Response()
-	reply.Status, reply.Remark = code, resp.Remark
+	reply.Status = code
+	reply.Remark = resp.Remark
 	c.out.SuggestWhichBrokerID = c.suggestBroker(false)
-	reply.Header, reply.Body = &c.out, resp.Body
+	reply.Header = &c.out
+	reply.Body = resp.Body
 	c.r.Reply(reply)
 }
 
@@ -80,8 +84,10 @@ func (c *pullCall) retryLater() bool {
 	}
 	h.SuspendTimeoutMillis -= undecidedRetryDelay.Milliseconds()
 	h.SysFlag &^= protocol.PullCommitOffset // toPart has translated that offset
-	h.QueueID, h.QueueOffset = c.logical, statictopic.Logical(c.part, h.QueueOffset)
-	c.history, c.part = nil, nil
+	h.QueueID = c.logical
+	h.QueueOffset = statictopic.Logical(c.part, h.QueueOffset)
+	c.history = nil
+	c.part = nil
 	c.run()
 	return true
 }
@@ -95,7 +101,9 @@ func (c *pullCall) toLogical(code protocol.ResponseCode, whole bool) protocol.Re
 	} else {
 		a = c.history.Translate(c.part, a)
 	}
-	c.out.NextBeginOffset, c.out.MinOffset, c.out.MaxOffset = a.Next, a.Min, a.Max
+	c.out.NextBeginOffset = a.Next
+	c.out.MinOffset = a.Min
+	c.out.MaxOffset = a.Max
 	c.out.OffsetDelta = statictopic.Logical(c.part, 0) // to be added to the queue offsets in the messages
 	return a.Code
 }
@@ -272,7 +280,8 @@ func (p *Processor) neededQueues(t *meta.Topic) map[int32][]statictopic.Part {
 	if err != nil || route == nil {
 		return t.Mapping.HostedQueues
 	}
-	leaders, needed := statictopic.Leaders(route), map[int32][]statictopic.Part{}
+	leaders := statictopic.Leaders(route)
+	needed := map[int32][]statictopic.Part{}
 	for id, parts := range t.Mapping.HostedQueues {
 		h := statictopic.History(parts)
 		switch {

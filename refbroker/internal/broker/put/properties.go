@@ -48,7 +48,8 @@ func (p *Properties) Parse(properties string) {
 			p.prepared = value
 		case protocol.PropDelay:
 			level, err := strconv.ParseInt(value, 10, 32)
-			p.DelayLevel, p.InvalidDelay = int(level), err != nil
+			p.DelayLevel = int(level)
+			p.InvalidDelay = err != nil
 		case protocol.PropTimerDelaySec, protocol.PropTimerDelayMs, protocol.PropTimerDeliverMs:
 			p.HasTimer = true
 			p.Timer.parse(name, value)
@@ -70,7 +71,8 @@ func (p *Properties) Parse(properties string) {
 // CapDelay limits the delay to the highest level.
 func (p *Properties) CapDelay(limit int) {
 	if p.DelayLevel > limit {
-		p.DelayLevel, p.Capped = limit, true
+		p.DelayLevel = limit
+		p.Capped = true
 	}
 }
 
@@ -100,7 +102,8 @@ func (p *Properties) TakePriority() int32 {
 		return -1
 	}
 	if p.MessageType() != stats.TypePriority {
-		p.priority, p.dirty = "", true
+		p.priority = ""
+		p.dirty = true
 		return -1
 	}
 	return int32(n)
@@ -235,7 +238,8 @@ func (c *TimerRequest) Divert(
 		protocol.UnsafeString(strconv.AppendInt(digits[:0], out, 10)))
 	properties = protocol.AppendProperty(properties, protocol.PropRealTopic, m.Topic)
 	properties = protocol.AppendProperty(properties, protocol.PropRealQueueID, strconv.FormatInt(int64(m.QueueID), 10))
-	m.Topic, m.QueueID = meta.TopicTimer, 0
+	m.Topic = meta.TopicTimer
+	m.QueueID = 0
 	return properties, out, store.PutOK
 }
 

@@ -182,7 +182,8 @@ func (l *controllerLink) poll(ctx context.Context) error {
 // heartbeat sends a heartbeat, and returns the time until which the controller certainly considers the broker alive. While
 // the broker has no id or is muted, it sends nothing and returns the zero time.
 func (l *controllerLink) heartbeat(ctx context.Context, conn *remoting.Conn) (time.Time, error) {
-	r, id := l.r, l.r.Identity.ID()
+	r := l.r
+	id := l.r.Identity.ID()
 	if id == 0 || r.muted.Load() {
 		return time.Time{}, nil
 	}

@@ -103,7 +103,8 @@ func (r *replicasManager) awaitReplicas(ctx context.Context) error {
 
 // electSuccessor requests the election of one of the replicas that have the whole log.
 func (r *replicasManager) electSuccessor(ctx context.Context, complete []int64) error {
-	cfg, err := r.Config.Get(), errNoSuccessor
+	cfg := r.Config.Get()
+	err := errNoSuccessor
 	for _, id := range complete {
 		var out protocol.MasterInfo
 		_, err = r.callLeader(ctx, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{

@@ -57,7 +57,8 @@ func TestIdentity(t *testing.T) {
 // TestIdentityHeals damages either file in every way. The id is loaded, and the file is restored.
 func TestIdentityHeals(t *testing.T) {
 	t.Parallel()
-	disk, log := vfstest.NewDisk(1, 0), slog.New(slog.DiscardHandler)
+	disk := vfstest.NewDisk(1, 0)
+	log := slog.New(slog.DiscardHandler)
 	i := &Identity{fs: disk, path: "/brokerIdentity", cluster: "C", name: "broker-a"}
 	if err := i.saveID(12); err != nil {
 		t.Fatal(err)

@@ -187,7 +187,8 @@ func (c *logCheck) step(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	members, self := idsOf(info.InSyncReplicas), c.Identity.ID()
+	members := idsOf(info.InSyncReplicas)
+	self := c.Identity.ID()
 	isMember := slices.Contains(members, self)
 	if !isMember && !c.Identity.hasDamagedEnd() {
 		return nil
@@ -237,7 +238,8 @@ func (c *logCheck) catchUp(ctx context.Context, master *protocol.MasterInfo, mem
 		if err != nil {
 			return err
 		}
-		c.goal, c.epoch = new(positionOf(log)), master.MasterEpoch
+		c.goal = new(positionOf(log))
+		c.epoch = master.MasterEpoch
 		if c.hasCaughtUp() {
 			return nil
 		}

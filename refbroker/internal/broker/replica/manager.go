@@ -70,13 +70,15 @@ func (r *replicasManager) disconnect() {
 // awaitRole waits, for at most limit, until the broker has its first role and may act in it. It waits longer
 // while the broker's id is in use, perhaps by an earlier process that the controllers still consider alive.
 func (r *replicasManager) awaitRole(limit time.Duration) error {
-	began, timeout := time.Now(), time.After(limit)
+	began := time.Now()
+	timeout := time.After(limit)
 	for waits := true; waits; {
 		select {
 		case err := <-r.fatal:
 			return err
 		case <-timeout:
-			waits, timeout = r.duplicateID.Load(), time.After(controllerRetryDelay)
+			waits = r.duplicateID.Load()
+			timeout = time.After(controllerRetryDelay)
 		case <-r.assigned:
 			waits = false
 		case <-r.Stop:
@@ -270,7 +272,8 @@ func (r *replicasManager) applyForID(ctx context.Context) error {
 			nil, &next); err != nil {
 			return fmt.Errorf("request a broker id: %w", err)
 		}
-		id, code = next.NextBrokerID, fmt.Sprintf("%s;%d", r.Role.Addr(), time.Now().UnixMilli())
+		id = next.NextBrokerID
+		code = fmt.Sprintf("%s;%d", r.Role.Addr(), time.Now().UnixMilli())
 		if err := r.Identity.saveApplication(id, code); err != nil {
 			return err
 		}
@@ -430,7 +433,8 @@ func (r *replicasManager) removeOtherMembers(m *protocol.MasterInfo, set *protoc
 	if err != nil {
 		return fmt.Errorf("remove the other replicas from the SyncStateSet: %w", err)
 	}
-	set.SyncStateSet, m.SyncStateSetEpoch = alone.SyncStateSet, epoch
+	set.SyncStateSet = alone.SyncStateSet
+	m.SyncStateSetEpoch = epoch
 	return nil
 }
 

@@ -76,7 +76,8 @@ func TestMasterMoves(t *testing.T) {
 	t.Parallel()
 	g := brokertest.StartGroup(t, ownController(t))
 	cfg := g.ReplicaConfig(brokertest.OwnAddress(t))
-	master, slave := startWith(t, cfg), startWith(t, g.ReplicaConfig(func(c *config.Config) { c.SyncBrokerMetadataPeriod = 50 }))
+	master := startWith(t, cfg)
+	slave := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.SyncBrokerMetadataPeriod = 50 }))
 	master.awaitInSync(2)
 	if err := g.Controller.Close(); err != nil {
 		t.Fatal(err)
@@ -191,7 +192,8 @@ func TestControllersOfDNS(t *testing.T) {
 		c.ControllersByDNS, c.LocateInterval = true, time.Hour.Milliseconds()
 		c.ControllerAddr = fmt.Sprintf("localhost:%d", g.Controller.Addr().Port())
 	}))
-	r, here := p.b.replica.manager, g.Controller.Addr().String()
+	r := p.b.replica.manager
+	here := g.Controller.Addr().String()
 	known := func() (all []string) {
 		for _, l := range r.currentLinks() {
 			all = append(all, l.addr)
@@ -234,7 +236,10 @@ func TestServiceOfControllers(t *testing.T) {
 		protocol.CodeBrokerHeartbeat:           nil,
 		protocol.CodeControllerGetMetadataInfo: &protocol.GetMetaDataResponseHeader{Peers: fmt.Sprintf("n0:%s;n1:%s;n2:127.0.0.1:1;", g.Controller.Addr(), own)},
 	})
-	p := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.ControllerAddr, c.LocateInterval = service.String(), 10 }))
+	p := startWith(t, g.ReplicaConfig(func(c *config.Config) {
+		c.ControllerAddr = service.String()
+		c.LocateInterval = 10
+	}))
 	p.Send("T", 0, "m", "")
 	brokertest.Eventually(t, "only the controllers themselves get heartbeats", func() bool {
 		return !slices.ContainsFunc(p.b.replica.manager.currentLinks(), func(l *controllerLink) bool { return l.addr == service.String() })
@@ -254,8 +259,10 @@ func TestOtherControllers(t *testing.T) {
 func TestControllerClosesConnections(t *testing.T) {
 	t.Parallel()
 	cfg := brokertest.Config(storetest.TempDir(t))
-	cfg.EnableControllerMode, cfg.ControllerAddr = true, brokertest.StartClosingServer(t)
-	live, client := conf.NewLive(&cfg, nil), remoting.NewClient(remoting.ClientOptions{})
+	cfg.EnableControllerMode = true
+	cfg.ControllerAddr = brokertest.StartClosingServer(t)
+	live := conf.NewLive(&cfg, nil)
+	client := remoting.NewClient(remoting.ClientOptions{})
 	r := New(Deps{Config: live, Role: role.New(live), Client: peers.Client{Client: client}, Identity: newIdentity(vfs.OS, &cfg)}).manager
 	l := &controllerLink{r: r, addr: cfg.ControllerAddr, wakeup: make(chan struct{}, 1)}
 	if err := l.poll(t.Context()); err == nil {
@@ -271,7 +278,8 @@ func TestControllerClosesConnections(t *testing.T) {
 func TestRestartInTurn(t *testing.T) {
 	t.Parallel()
 	g := brokertest.StartGroup(t)
-	old, next := startWith(t, g.ReplicaConfig()), startWith(t, g.ReplicaConfig())
+	old := startWith(t, g.ReplicaConfig())
+	next := startWith(t, g.ReplicaConfig())
 	old.Send("T", 0, "m0", "")
 	brokertest.Eventually(t, "a replica connects", func() bool { return len(old.b.ha.Status().Connections) > 0 })
 	old.b.replica.manager.handoverTimeout = time.Minute // the replica may be slow to catch up

@@ -70,7 +70,8 @@ func (r *repairer) run(promoted chan<- error) {
 		case <-r.Stop:
 			return
 		case <-r.Store.DamageFound():
-			r.damagedSince, last = time.Now(), ""
+			r.damagedSince = time.Now()
+			last = ""
 		}
 	}
 }
@@ -112,7 +113,8 @@ func (r *repairer) findReplicas(ctx context.Context) (all []store.Replica, err e
 func (r *repairer) registeredReplicas(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberGroupTimeout)
 	defer cancel()
-	cfg, addrs := r.Config.Get(), slices.Sorted(slices.Values(r.acting.registeredSlaves(ctx)))
+	cfg := r.Config.Get()
+	addrs := slices.Sorted(slices.Values(r.acting.registeredSlaves(ctx)))
 	if cfg.BrokerRole == config.RoleSlave {
 		master := r.Role.Master().VerifiedAddr()
 		if master == "" {

@@ -247,7 +247,8 @@ func (s *Service) OpenReplication(listenPort uint16) (_ *ha.Node, err error) {
 		OnTruncated: s.onTruncated, BeforeTruncate: s.beforeTruncate,
 	}
 	if s.manager != nil {
-		opt.ID, opt.AlterSyncStateSet = s.manager.Identity.id.Load, s.manager.changeSyncStateSet
+		opt.ID = s.manager.Identity.id.Load
+		opt.AlterSyncStateSet = s.manager.changeSyncStateSet
 	}
 	if opt.Gate, err = auth.NewNodeGate(cfg.Access.NodeSettings, s.Log); err != nil {
 		return nil, err

@@ -162,7 +162,8 @@ func (s *slaveSync) syncFrom(ctx context.Context, addr string) error {
 	errs = append(errs, s.fetchConfigs(ctx, addr, &configs))
 	end, isMaster, err := s.fetchLogEnd(ctx, addr)
 	if !isMaster { // the other broker may have restarted with an older table
-		configs.stored, configs.known = nil, nil
+		configs.stored = nil
+		configs.known = nil
 	}
 	if err == nil {
 		s.applyConfigs(&configs)
@@ -458,7 +459,8 @@ func (s *slaveSync) recreateMissingTopics() {
 			n = max(n, s.Config.Get().DefaultTopicQueueNums)
 		}
 		c := protocol.NewTopicConfig(name)
-		c.ReadQueueNums, c.WriteQueueNums = n, n
+		c.ReadQueueNums = n
+		c.WriteQueueNums = n
 		configs = append(configs, c)
 		s.Log.Warn("a topic's config is lost; recreating it with the defaults", "topic", name, "queues", n)
 	}

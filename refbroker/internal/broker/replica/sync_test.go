@@ -21,7 +21,8 @@ import (
 func TestOldMasterWithoutItsStore(t *testing.T) {
 	t.Parallel()
 	g := brokertest.StartGroup(t)
-	p, empty := startWith(t, g.ReplicaConfig()), startWith(t, g.ReplicaConfig(func(c *config.Config) { c.BrokerName = "broker-e" }))
+	p := startWith(t, g.ReplicaConfig())
+	empty := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.BrokerName = "broker-e" }))
 	p.Send("T", 0, "m", "")
 	brokertest.Eventually(t, "the message", func() bool { return p.b.store.MaxOffset("T", 0) == 1 })
 	u := p.b.replica.slave
@@ -124,7 +125,8 @@ func TestCopyPages(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			var skips []string
-			addr, got := scriptedMaster(t, tc.pages, &skips), -1
+			addr := scriptedMaster(t, tc.pages, &skips)
+			got := -1
 			client := peers.Client{Client: remoting.NewClient(remoting.ClientOptions{})}
 			defer client.Close()
 			table := pagedTable[protocol.TopicConfigTable]{

@@ -25,7 +25,9 @@ type MasterInfo struct {
 func (m *MasterInfo) Reset(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.addr, m.haAddr, m.verified = addr, "", ""
+	m.addr = addr
+	m.haAddr = ""
+	m.verified = ""
 }
 
 // SetAddr records the address that the controllers name for the current master. The address changes if the
@@ -36,7 +38,9 @@ func (m *MasterInfo) SetAddr(addr string) {
 	if addr == "" || addr == m.addr {
 		return
 	}
-	m.addr, m.haAddr, m.verified = addr, "", ""
+	m.addr = addr
+	m.haAddr = ""
+	m.verified = ""
 	task.Notify(m.wakeup)
 }
 
@@ -63,7 +67,8 @@ func (m *MasterInfo) Report(addr, haAddr string, elected bool) {
 	if addr == "" || elected && addr != m.addr || addr == m.addr && haAddr == m.haAddr {
 		return
 	}
-	m.addr, m.haAddr = addr, haAddr
+	m.addr = addr
+	m.haAddr = haAddr
 	task.Notify(m.wakeup)
 }
 
@@ -74,7 +79,8 @@ func (m *MasterInfo) Changed() <-chan struct{} { return m.wakeup }
 func (m *MasterInfo) SetVerified(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.addr, m.verified = cmp.Or(m.addr, addr), addr
+	m.addr = cmp.Or(m.addr, addr)
+	m.verified = addr
 }
 
 // SetConnected records whether the slave is replicating the master's log.

@@ -45,7 +45,10 @@ func (s *State) SetAddr(addr string) { s.addr.Store(&addr) }
 
 // SetReplication supplies the replication node and the address that slaves connect to. Call it once,
 // before the broker registers or gets its first role.
-func (s *State) SetReplication(node *ha.Node, haAddr string) { s.ha, s.haAddr = node, haAddr }
+func (s *State) SetReplication(node *ha.Node, haAddr string) {
+	s.ha = node
+	s.haAddr = haAddr
+}
 
 // HAAddr returns the address that slaves connect to.
 func (s *State) HAAddr() string { return s.haAddr }
@@ -91,7 +94,8 @@ func (s *State) SetMemberGroup(minID int64, alive int) { s.group.Store(&memberGr
 // ActingMaster reports whether the broker is the live slave with the lowest id in a group without
 // a master, and so runs the master's services.
 func (s *State) ActingMaster() bool {
-	v, t := s.group.Load(), s.tenure.Load()
+	v := s.group.Load()
+	t := s.tenure.Load()
 	return v != nil && !t.master && v.minID == t.id
 }
 

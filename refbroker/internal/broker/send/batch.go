@@ -73,8 +73,11 @@ func (c *sendCall) readBatch(queue int32, cfg *config.Config) error {
 		c.text = append(c.text, c.text[:common]...)
 		var m protocol.Message
 		c.initMessage(&m)
-		m.QueueID, m.Flag, m.Body = queue, flag, body
-		c.batch, c.ends = append(c.batch, m), append(c.ends, len(c.text))
+		m.QueueID = queue
+		m.Flag = flag
+		m.Body = body
+		c.batch = append(c.batch, m)
+		c.ends = append(c.ends, len(c.text))
 		return nil
 	})
 	from := common
@@ -90,7 +93,8 @@ func (c *sendCall) readBatch(queue int32, cfg *config.Config) error {
 func (c *sendCall) reserveBatch(common int, cfg *config.Config) error {
 	count, text := 0, common
 	err := protocol.DecodeBatch(c.r.Body, func(_ int32, _ []byte, properties string) error {
-		count, text = count+1, text+len(properties)+1+common
+		count = count + 1
+		text = text + len(properties) + 1 + common
 		return nil
 	})
 	if err != nil {
@@ -104,7 +108,8 @@ func (c *sendCall) reserveBatch(common int, cfg *config.Config) error {
 		return fmt.Errorf("the batch %w", err)
 	}
 	c.text = slices.Grow(c.text, text-common)
-	c.batch, c.ends = slices.Grow(c.batch[:0], count), slices.Grow(c.ends[:0], count)
+	c.batch = slices.Grow(c.batch[:0], count)
+	c.ends = slices.Grow(c.ends[:0], count)
 	return nil
 }
 

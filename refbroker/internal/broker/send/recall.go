@@ -71,7 +71,9 @@ type recallCall struct {
 
 // validate runs Java's checks in Java's order.
 func (c *recallCall) validate() (code protocol.ResponseCode, remark string) {
-	cfg, now, fence := c.p.Config.Get(), time.Now().UnixMilli(), c.p.Role.FenceReason()
+	cfg := c.p.Config.Get()
+	now := time.Now().UnixMilli()
+	fence := c.p.Role.FenceReason()
 	switch {
 	case !cfg.RecallMessageEnable:
 		return protocol.RespNoPermission, "recall failed, operation is forbidden"

@@ -119,17 +119,20 @@ func (c *replyCall) put() bool {
 
 // respond responds to the client that replied. If the reply is not stored, the message id is "0", because clients need an id.
 func (c *replyCall) respond(failure string, stored bool) {
-	cfg, resp := c.p.Config.Get(), c.r.Response()
+	cfg := c.p.Config.Get()
+	resp := c.r.Response()
 	if failure != "" {
 		if !stored {
 			c.reject(protocol.RespSystemError, failure)
 			return
 		}
-		resp.Status, resp.Remark = protocol.RespSystemError, failure
+		resp.Status = protocol.RespSystemError
+		resp.Remark = failure
 	}
 	out := &protocol.SendMessageResponseHeader{MsgID: "0", QueueID: c.out.QueueID, Region: cfg.RegionID, TraceOn: cfg.TraceOn}
 	if stored {
-		out.MsgID, out.QueueOffset = protocol.OffsetMsgID(c.p.Store.Host(), c.res.PhysicalOffset), c.res.QueueOffset
+		out.MsgID = protocol.OffsetMsgID(c.p.Store.Host(), c.res.PhysicalOffset)
+		out.QueueOffset = c.res.QueueOffset
 	}
 	resp.Header = out
 	c.r.Reply(resp)

@@ -79,7 +79,8 @@ func (p *Processor) send(r *remoting.Request) {
 	fence := p.Role.FenceReason()
 	switch {
 	case fence != "":
-		code, remark = protocol.RespServiceNotAvailable, fence
+		code = protocol.RespServiceNotAvailable
+		remark = fence
 	case remark != "":
 		code = protocol.RespSystemBusy
 	case err != nil:
@@ -326,7 +327,8 @@ func (c *sendCall) retryOrDLQ(m *protocol.Message) (protocol.ResponseCode, strin
 	}
 	dead, created := c.p.Topics.Ensure(meta.DLQTopic(group), 1, protocol.PermRead|protocol.PermWrite, false, 0)
 	c.created = c.created || created
-	m.Topic, m.QueueID = dead.TopicName, 0
+	m.Topic = dead.TopicName
+	m.QueueID = 0
 	c.props.DeadLetter = true
 	c.props.DelayLevel = -1
 	return protocol.RespSuccess, ""
@@ -381,7 +383,8 @@ func (c *sendCall) reject(code protocol.ResponseCode, remark string) {
 	c.unpinMapping()
 	cfg := c.p.Config.Get()
 	resp := c.r.Response()
-	resp.Status, resp.Remark = code, remark
+	resp.Status = code
+	resp.Remark = remark
 	resp.Header = &protocol.SendMessageErrorResponseHeader{Region: cfg.RegionID, TraceOn: cfg.TraceOn}
 	c.r.Reply(resp)
 }
@@ -463,7 +466,8 @@ func (c *sendCall) respond() {
 	}
 	c.count()
 	out := &c.out
-	out.Region, out.TraceOn = cfg.RegionID, cfg.TraceOn
+	out.Region = cfg.RegionID
+	out.TraceOn = cfg.TraceOn
 	out.QueueOffset = c.res.QueueOffset
 	if c.mapping != nil {
 		out.QueueID = c.logical
@@ -471,7 +475,8 @@ func (c *sendCall) respond() {
 			out.QueueOffset = statictopic.Logical(c.part, c.res.QueueOffset)
 		}
 	}
-	out.StoreHost, out.PhysicalOffset = c.p.Store.Host(), c.res.PhysicalOffset
+	out.StoreHost = c.p.Store.Host()
+	out.PhysicalOffset = c.res.PhysicalOffset
 	if c.h.Batch {
 		out.MsgID = c.batchIDs()
 	}
@@ -521,7 +526,8 @@ func (c *sendCall) pinMapping() {
 		m.AddPendingSends(1)
 		c.topic = c.p.Topics.Get(c.h.Topic)
 		if c.topic != nil && c.topic.Mapping == m {
-			c.mapping, c.counted = m, m
+			c.mapping = m
+			c.counted = m
 			return
 		}
 		m.AddPendingSends(-1)

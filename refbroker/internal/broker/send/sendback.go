@@ -87,7 +87,8 @@ func (c *sendBackCall) decodeHeader() error {
 
 // run stores the message. The response has to wait for res, unless res is nil.
 func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, remark string) {
-	p, cfg := c.p, c.p.Config.Get()
+	p := c.p
+	cfg := c.p.Config.Get()
 	g := p.Groups.GetOrCreate(c.h.Group)
 	if g == nil {
 		return nil, protocol.RespSubscriptionGroupNotExist, p.Groups.MissingRemark(c.h.Group,
@@ -161,7 +162,8 @@ func (c *sendBackCall) rewrite(m *protocol.Message, t *meta.Topic, g *protocol.S
 	if id, ok := protocol.Property(props, protocol.PropOriginMessageID); !ok || protocol.IsBlank(id) {
 		props = protocol.SetProperty(props, protocol.PropOriginMessageID, protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset))
 	}
-	limit, level := g.RetryMaxTimes, int(c.h.DelayLevel)
+	limit := g.RetryMaxTimes
+	level := int(c.h.DelayLevel)
 	if c.r.Version >= versionMaxReconsume {
 		limit = c.h.MaxReconsumeTimes.Or(limit)
 	}
@@ -181,10 +183,12 @@ func (c *sendBackCall) rewrite(m *protocol.Message, t *meta.Topic, g *protocol.S
 	}
 	text := []byte(protocol.SetProperty(props, protocol.PropDelay, strconv.Itoa(level)))
 	text = protocol.AppendProperty(text, protocol.PropWait, "false")
-	m.Topic, m.QueueID = t.TopicName, randomQueue(g.RetryQueueNums)
+	m.Topic = t.TopicName
+	m.QueueID = randomQueue(g.RetryQueueNums)
 	if c.dead {
 		d, _ := c.p.Topics.Ensure(meta.DLQTopic(g.GroupName), 1, protocol.PermRead|protocol.PermWrite, false, 0)
-		m.Topic, m.QueueID = d.TopicName, 0
+		m.Topic = d.TopicName
+		m.QueueID = 0
 	} else if level > 0 {
 		text = c.p.Delay.Divert(m, text, level)
 	}

@@ -36,7 +36,8 @@ func (s *Stats) findMeter(name, key string, t *Topic) *meter {
 		"BROKER_CK_NUMS": &s.checkpoints, "BROKER_ACK_NUMS": &s.acks,
 	}
 	if t != nil {
-		meters["TOPIC_PUT_NUMS"], meters["TOPIC_PUT_SIZE"] = &t.puts, &t.bytes
+		meters["TOPIC_PUT_NUMS"] = &t.puts
+		meters["TOPIC_PUT_SIZE"] = &t.bytes
 	}
 	k, ok := protocol.ParseTopicGroup(key)
 	if g := s.findGroupStats(k); ok && g != nil {
@@ -184,7 +185,8 @@ type history struct {
 
 // Sample records the counters for the rates of RuntimeInfo. Call it every second, with the store's PutDistribution.
 func (s *Stats) Sample(now time.Time, times putTimes) {
-	put, get := s.put.sum.Load(), s.get.sum.Load()
+	put := s.put.sum.Load()
+	get := s.get.sum.Load()
 	s.days.rollOver(now, s.userPut.sum.Load(), s.userGet.sum.Load())
 	h := &s.history
 	h.mu.Lock()
@@ -241,9 +243,11 @@ func (d *dailyTotals) rollOver(now time.Time, put, get int64) {
 	defer d.mu.Unlock()
 	date := now.YearDay()
 	if d.knowsToday && d.date != date {
-		d.yesterday, d.today = d.today, dayTotals{put, get}
+		d.yesterday = d.today
+		d.today = dayTotals{put, get}
 	}
-	d.date, d.knowsToday = date, true
+	d.date = date
+	d.knowsToday = true
 }
 
 func (d *dailyTotals) dayStarts() (today, yesterday dayTotals) {
@@ -265,7 +269,8 @@ func (s *Stats) Lookup(name, key string, topic *Topic) *protocol.BrokerStatsData
 // SampleMeters records a reading of the meters of the broker, the groups and the topics, which eachTopic must
 // enumerate. Call it every MeterInterval.
 func (s *Stats) SampleMeters(now time.Time, eachTopic func(func(*Topic))) {
-	size, grow := 0, s.Memory.HasSpareRoom()
+	size := 0
+	grow := s.Memory.HasSpareRoom()
 	read := func(grow bool, meters ...*meter) {
 		for _, m := range meters {
 			size += m.takeReading(now, grow)
@@ -367,7 +372,8 @@ func (p putTimes) quantile(share float64) float64 {
 	for _, n := range p {
 		total += n
 	}
-	rank, low := int64(float64(total)*share), 0.0
+	rank := int64(float64(total) * share)
+	low := 0.0
 	for i, n := range p {
 		upper := putBuckets[i].upper
 		if rank <= n {

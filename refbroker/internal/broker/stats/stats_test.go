@@ -131,7 +131,8 @@ func TestPutTimes(t *testing.T) {
 // TestStatisticsLimit: without spare room, new pairs get no counters, and the readings of the others stop growing.
 func TestStatisticsLimit(t *testing.T) {
 	t.Parallel()
-	s, now := New(nil), time.Now()
+	s := New(nil)
+	now := time.Now()
 	budget.Settings{MaxRequestMemory: budget.MinLimit}.BoundTables(&s.Memory)
 	const pairs = 1000
 	for i := range pairs {

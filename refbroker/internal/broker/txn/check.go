@@ -311,7 +311,8 @@ func (s *Service) hasMessage(topic, uniq string, half *protocol.Message, follows
 
 // decide decides what to do with a half message that has not ended. It checks the conditions in Java's order.
 func (c *checkRun) decide(at int64, m *protocol.Message) (int64, error) {
-	cfg, now := c.s.Config.Get(), time.Now().UnixMilli()
+	cfg := c.s.Config.Get()
+	now := time.Now().UnixMilli()
 	age := now - protocol.ClampMillis(m.BornTimestamp)
 	times, _ := protocol.Property(m.Properties, protocol.PropTransactionChecks)
 	checks, err := strconv.Atoi(times)
@@ -324,7 +325,8 @@ func (c *checkRun) decide(at int64, m *protocol.Message) (int64, error) {
 	if m.StoreTimestamp >= c.began.UnixMilli() {
 		return at, errCheckLater
 	}
-	immunity, limit := cfg.TransactionTimeOut, false
+	immunity := cfg.TransactionTimeOut
+	limit := false
 	if text, ok := protocol.Property(m.Properties, protocol.PropCheckImmunityTime); ok {
 		limit = true
 		if n, err := strconv.ParseInt(text, 10, 64); err == nil && n != -1 {
@@ -379,7 +381,9 @@ func (c *checkRun) putBack(at int64, m *protocol.Message) error {
 		return fmt.Errorf("put a half message back: %s", res.Status)
 	}
 	c.s.Writer.CountPut(m.Topic, stats.TypeTransaction, &res)
-	m.QueueOffset, m.PhysicalOffset, m.StoreTimestamp = res.QueueOffset, res.PhysicalOffset, res.StoreTimestamp
+	m.QueueOffset = res.QueueOffset
+	m.PhysicalOffset = res.PhysicalOffset
+	m.StoreTimestamp = res.StoreTimestamp
 	t := c.s
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -442,7 +446,8 @@ func (s *Service) CheckProducer(half *protocol.Message) {
 func (c *checkRun) discard(m *protocol.Message) error {
 	topic, _ := c.s.Topics.Ensure(protocol.TopicMaxChecks, 1, protocol.PermRead|protocol.PermWrite, false, 0)
 	moved := *m
-	moved.Topic, moved.QueueID = topic.TopicName, 0
+	moved.Topic = topic.TopicName
+	moved.QueueID = 0
 	res := c.s.Store.Append(&moved)
 	if _, ok := put.StoredCode(res.Status); !ok {
 		return fmt.Errorf("move a half message to %s: %s", topic.TopicName, res.Status)
@@ -468,7 +473,8 @@ func (s *Service) resumeCheck(r *remoting.Request, h *protocol.ResumeCheckHalfMe
 		r.Error(protocol.RespSystemError, "Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC. "+err.Error())
 		return
 	}
-	m.Topic, m.QueueID = protocol.TopicHalf, 0
+	m.Topic = protocol.TopicHalf
+	m.QueueID = 0
 	m.Properties = protocol.RemoveProperty(m.Properties, protocol.PropTransactionChecks) // counts as 0
 	res := s.Store.Append(m)
 	if _, ok := put.StoredCode(res.Status); !ok {

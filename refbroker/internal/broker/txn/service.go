@@ -139,7 +139,8 @@ func DivertHalf(m *protocol.Message, properties []byte, uniqKey string) []byte {
 	properties = protocol.AppendProperty(properties, protocol.PropRealTopic, m.Topic)
 	properties = protocol.AppendProperty(properties, protocol.PropRealQueueID, strconv.FormatInt(int64(m.QueueID), 10))
 	m.SysFlag &^= protocol.SysFlagTransaction
-	m.Topic, m.QueueID = protocol.TopicHalf, 0
+	m.Topic = protocol.TopicHalf
+	m.QueueID = 0
 	return properties
 }
 
@@ -307,7 +308,8 @@ func restoreTopic(m *protocol.Message) bool {
 	if topic == "" || topic == protocol.TopicHalf || err != nil || id < 0 {
 		return false
 	}
-	m.Topic, m.QueueID = topic, int32(id)
+	m.Topic = topic
+	m.QueueID = int32(id)
 	return true
 }
 
@@ -402,7 +404,8 @@ func (s *Service) WriteOps(interval time.Duration) error {
 func (s *Service) takeOps(interval time.Duration) (queue int32, text []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, limit := time.Now(), max(s.Config.Get().TransactionOpMsgMaxSize, 1)
+	now := time.Now()
+	limit := max(s.Config.Get().TransactionOpMsgMaxSize, 1)
 	for queue, batch := range s.ops {
 		if len(batch.text) == 0 || len(batch.text) < limit && now.Sub(batch.wrote) < interval {
 			continue
@@ -412,7 +415,8 @@ func (s *Service) takeOps(interval time.Duration) (queue int32, text []byte) {
 			n = limit + slices.Index(batch.text[limit-1:], ',')
 		}
 		text = slices.Clone(batch.text[:n])
-		batch.text, batch.wrote = slices.Delete(batch.text, 0, n), now
+		batch.text = slices.Delete(batch.text, 0, n)
+		batch.wrote = now
 		return queue, text
 	}
 	return 0, nil

@@ -187,7 +187,8 @@ func (c *checker) indexBrokers() {
 		}
 		i := slices.IndexFunc(c.groups, func(g *group) bool { return g.name == n.Broker })
 		if i < 0 {
-			i, c.groups = len(c.groups), append(c.groups, &group{name: n.Broker})
+			i = len(c.groups)
+			c.groups = append(c.groups, &group{name: n.Broker})
 		}
 		b := &broker{Node: n, group: c.groups[i], log: map[position]int64{}, copies: map[int64][]position{}}
 		c.brokers[n.Addr], b.group.brokers = b, append(b.group.brokers, b)
@@ -198,7 +199,8 @@ func (c *checker) indexBrokers() {
 			b.final = &c.Replicas[i]
 		}
 		for _, m := range r.Messages {
-			b.log[positionOf(m)], b.copies[m.ID] = m.ID, append(b.copies[m.ID], positionOf(m))
+			b.log[positionOf(m)] = m.ID
+			b.copies[m.ID] = append(b.copies[m.ID], positionOf(m))
 		}
 	}
 	for _, g := range c.groups {
@@ -235,13 +237,15 @@ func (c *checker) indexOps() {
 		m := c.byID[sent.ID]
 		if m == nil {
 			m = &message{Message: sent, sent: op.Start}
-			c.byID[m.ID], c.messages = m, append(c.messages, m)
+			c.byID[m.ID] = m
+			c.messages = append(c.messages, m)
 		}
 		if op.Outcome != history.Fail || c.mayOutliveFailure(op) {
 			m.attempts++
 		}
 		if op.Outcome == history.OK && m.ack == nil {
-			m.Message, m.ack = sent, op
+			m.Message = sent
+			m.ack = op
 		}
 	}
 	for op, seen := range c.each(history.Commit, history.Rollback, history.Pull, history.Pop) {

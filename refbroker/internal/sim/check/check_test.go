@@ -96,8 +96,11 @@ func (r *run) lose(brokers string) {
 
 // configure replaces the controllers by a as the configured master.
 func (r *run) configure(replication history.Replication, copies int) {
-	r.Config.Replication, r.Config.InSyncReplicas, r.SyncStates = replication, copies, nil
-	r.Config.Nodes[2].Slave, r.Config.Nodes[3].Slave = true, true
+	r.Config.Replication = replication
+	r.Config.InSyncReplicas = copies
+	r.SyncStates = nil
+	r.Config.Nodes[2].Slave = true
+	r.Config.Nodes[3].Slave = true
 }
 
 // sendIndirect sends #3 as a timer or a transaction.
@@ -142,7 +145,8 @@ func TestFailedWrite(t *testing.T) {
 	} {
 		r := newRun()
 		send := r.op(history.Send, 20, "a", at(3, 2))
-		send.Outcome, send.WriteFailed = history.Fail, row.writeFailed
+		send.Outcome = history.Fail
+		send.WriteFailed = row.writeFailed
 		r.hold("abc", 1, 2, 3)
 		r.fault(history.DiskFailure, row.diskFailure, "a")
 		r.fault(history.Kill, row.kill, "a")
@@ -311,10 +315,13 @@ func TestRules(t *testing.T) {
 		}, nil},
 		{"in a queue", Reordered, func(r *run) {
 			r.hold("abc", 2, 1)
-			r.Ops[0].Messages[0].Offset, r.Ops[1].Messages[0].Offset = 1, 0
+			r.Ops[0].Messages[0].Offset = 1
+			r.Ops[1].Messages[0].Offset = 0
 		}, nil},
 		{"for a group", Reordered, func(r *run) {
-			r.Ops[0].Messages[0].Key, r.Ops[1].Messages[0].Key, r.Ops[2].Start = "k", "k", seconds(104)
+			r.Ops[0].Messages[0].Key = "k"
+			r.Ops[1].Messages[0].Key = "k"
+			r.Ops[2].Start = seconds(104)
 		}, nil},
 		{"never elected", TwoMasters, func(r *run) { r.Ops[0].Addr = "b" }, nil},
 		{"deposed", TwoMasters, func(r *run) {
@@ -324,7 +331,9 @@ func TestRules(t *testing.T) {
 		{"deposed by the operator", TwoMasters, func(r *run) {
 			r.fault(history.ElectMaster, 97, "b")
 			r.elect(98, "b", "abc")
-			r.Ops[0].Addr, r.Ops[0].Start, r.Ops[0].End = "b", seconds(99), seconds(99.1)
+			r.Ops[0].Addr = "b"
+			r.Ops[0].Start = seconds(99)
+			r.Ops[0].End = seconds(99.1)
 		}, func(r *run) { r.Config.AllAck = false }},
 		{"never sent", AbortedRead, func(r *run) { r.op(history.Pull, 21, "a", at(3, 1)) }, nil},
 		{"rejected", AbortedRead, func(r *run) {

@@ -39,7 +39,8 @@ func (c *checker) checkOrder() {
 
 func (c *checker) checkConsumedInOrder(consumed map[delivery]int, earlier, later *message) {
 	for _, s := range c.Config.Subscriptions {
-		first, second := consumed[delivery{s.Group, earlier.ID}], consumed[delivery{s.Group, later.ID}]
+		first := consumed[delivery{s.Group, earlier.ID}]
+		second := consumed[delivery{s.Group, later.ID}]
 		if s.Orderly && second != 0 && first > second {
 			c.anomaly(Reordered, readBeforeLoss.when(c.mayBeSkipped(s.Group, positionOf(earlier.Message), earlier.ID)),
 				"group %s processed #%d before #%d of key %s", s.Group, later.ID, earlier.ID, later.Key)
@@ -81,7 +82,8 @@ func (c *checker) checkPops() {
 		slices.SortStableFunc(pops, func(a, b read) int { return cmp.Compare(a.op.End, b.op.End) })
 		for i := 1; i < len(pops); i++ {
 			first, again := pops[0].op, pops[i].op
-			visible, ack := first.Start+first.Invisible, acked[delivery{first.Group, m.ID}]
+			visible := first.Start + first.Invisible
+			ack := acked[delivery{first.Group, m.ID}]
 			if again.Group == first.Group && (again.End < visible-c.Config.TimerPrecision || ack != 0 && ack < visible) {
 				g := c.brokers[first.Addr].group
 				// A fault may have undone the offset of a pop that no client saw, whose checkpoint then made a second copy.

@@ -64,7 +64,8 @@ func (c *checker) checkReads() {
 		if early := m.Due - c.Config.TimerPrecision - op.End; early > 0 && !c.Config.IsRecommended() {
 			c.anomaly(Early, clockJump.when(early <= c.clockError(m.sent, op.End)), "the %s got #%d, which is due at %.3f", c.describe(op), m.ID, m.Due.Seconds())
 		}
-		at, master := positionOf(seen), b.group.master
+		at := positionOf(seen)
+		master := b.group.master
 		if seen.Offset != history.NoOffset && master != nil && master.log[at] != m.ID {
 			c.anomaly(Conflict, masterBehind.when(c.mayLeaveMaster(c.recordAt(m, at, b.group))), "the %s got #%d at %v, but master %s has %s",
 				c.describe(op), m.ID, at, master.Name, master.entry(at))
@@ -216,7 +217,8 @@ func (c *checker) checkMasters() {
 			}
 		}
 		if first := firstAck[own]; first == nil {
-			terms, firstAck[own] = append(terms, own), op
+			terms = append(terms, own)
+			firstAck[own] = op
 		} else if op.End < first.End {
 			firstAck[own] = op
 		}
@@ -225,7 +227,8 @@ func (c *checker) checkMasters() {
 
 // checkLease checks that no message is lost because a broker acknowledged a send that began after it was replaced.
 func (c *checker) checkLease(send *history.Op) {
-	r, m := c.ackedRecord(send), c.byID[send.Messages[0].ID]
+	r := c.ackedRecord(send)
+	m := c.byID[send.Messages[0].ID]
 	if r.group.master == nil || !m.isDirect() || r.group.master.copies[m.ID] != nil {
 		return
 	}

@@ -158,7 +158,8 @@ func (c *checker) hasEarlyFailover(r record) bool {
 func (c *checker) contestedSince(r record) history.Time {
 	g := r.group
 	for i := 1; i < len(g.states) && g.states[i].At < r.start; i++ {
-		old, s := g.states[i-1].Master, g.states[i]
+		old := g.states[i-1].Master
+		s := g.states[i]
 		if old != "" && old != s.Master && (r.ackedBy == nil || old == r.ackedBy.Addr) &&
 			r.start <= settle(g.faults, s.At, c.Config.CatchUpTime) &&
 			occurs(g.faults, s.At-c.Config.CatchUpTime, s.At, history.Reset, history.ElectMaster, history.ElectUnclean) {
@@ -171,7 +172,8 @@ func (c *checker) contestedSince(r record) history.Time {
 // hasUncleanMaster considers only the elections that were allowed to be unclean. The operator allows that for a moment,
 // which affects the next election of each broker name.
 func (c *checker) hasUncleanMaster(r record) bool {
-	states, since := r.group.states, c.contestedSince(r)
+	states := r.group.states
+	since := c.contestedSince(r)
 	var previous history.Time // of the last election
 	for i := 1; i < len(states); i++ {
 		before, s := states[i-1], states[i]

@@ -103,7 +103,8 @@ func (m *Machine) endAfter(n int, how ending) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if p := m.current(); p != nil {
-		p.opsLeft, p.lastOp = n+1, how
+		p.opsLeft = n + 1
+		p.lastOp = how
 	}
 }
 

@@ -37,10 +37,13 @@ func trace(t *testing.T, seed uint64, collect bool) string {
 			time.Sleep(time.Duration(rand.IntN(2)) * time.Millisecond)
 		}
 		ctx, cancel := context.WithCancel(context.Background())
-		byAddress, byName, closed := map[*int]int{}, map[string]int{}, make(chan int)
+		byAddress := map[*int]int{}
+		byName := map[string]int{}
+		closed := make(chan int)
 		close(closed)
 		for i := range 40 {
-			byAddress[new(int)], byName[fmt.Sprint(i)] = i, i
+			byAddress[new(int)] = i
+			byName[fmt.Sprint(i)] = i
 			wg.Add(1)
 			context.AfterFunc(ctx, func() {
 				record("canceled", i)
@@ -127,7 +130,8 @@ func TestSeedsFindALostUpdate(t *testing.T) {
 func TestPauseHoldsGoroutinesAndTimers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		Seed(1)
-		start, p := time.Now(), New()
+		start := time.Now()
+		p := New()
 		var slept, fired, outside time.Duration
 		p.Run(func() {
 			go func() {
@@ -151,7 +155,9 @@ func TestPauseHoldsGoroutinesAndTimers(t *testing.T) {
 func TestProcessHasItsOwnClockAndGlobals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		Seed(1)
-		start, id, p := time.Now(), processID(), New()
+		start := time.Now()
+		id := processID()
+		p := New()
 		p.SetClockOffset(-time.Hour)
 		p.Run(func() {
 			now := <-time.After(time.Second)

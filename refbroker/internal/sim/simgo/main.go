@@ -84,7 +84,8 @@ func run(defects bool, verb string, args []string) error {
 	args = append([]string{verb, "-overlay", path, "-tags", "simgo", "-trimpath"}, args...)
 	cmd := exec.Command(filepath.Join(goroot, "bin", "go"), args...)
 	cmd.Env = append(os.Environ(), "GOROOT="+goroot, "GOTOOLCHAIN=local")
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	return cmd.Run()
 }
 

@@ -42,7 +42,9 @@ type speed struct {
 }
 
 func (s *speed) add(r *response) {
-	s.seeds, s.simulated, s.cpu = s.seeds+1, s.simulated+r.Simulated, s.cpu+r.CPU
+	s.seeds = s.seeds + 1
+	s.simulated = s.simulated + r.Simulated
+	s.cpu = s.cpu + r.CPU
 }
 
 func (s *speed) print(label string) {
@@ -191,7 +193,8 @@ func addCounts[K comparable](sum, counts map[K]int) {
 
 // formatCounts returns a text such as "5 (kill 3, pause 2)".
 func formatCounts[K ~string](counts map[K]int) string {
-	total, parts := 0, []string(nil)
+	total := 0
+	parts := []string(nil)
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {
 		total += counts[kind]
 		parts = append(parts, fmt.Sprint(kind, " ", counts[kind]))

@@ -95,9 +95,11 @@ func (c *fileCoverage) visit(function string, n ast.Node) bool {
 	case *ast.IfStmt:
 		from, to = n.Body.Lbrace, n.Body.Rbrace
 	case *ast.CaseClause:
-		from, to = n.Colon, n.End()
+		from = n.Colon
+		to = n.End()
 	case *ast.CommClause:
-		from, to = n.Colon, n.End()
+		from = n.Colon
+		to = n.End()
 	}
 	if !from.IsValid() || c.isReached(from, to) {
 		return true

@@ -37,8 +37,10 @@ func findDefects() error {
 		return err
 	}
 	program := fmt.Sprintf("%x", sha256.Sum256(code))
-	searches, errs := make([]search, len(defect.All)), make([]error, len(defect.All))
-	slots, selected := make(chan struct{}, *workers), 0
+	searches := make([]search, len(defect.All))
+	errs := make([]error, len(defect.All))
+	slots := make(chan struct{}, *workers)
+	selected := 0
 	var wg sync.WaitGroup
 	for i, d := range defect.All {
 		searches[i], errs[i] = loadSearch(d, program)
@@ -79,7 +81,8 @@ const maxDraws = 1_000_000
 
 // run tries seeds until one finds d, and fails if none does in -seeds runs.
 func (s *search) run(d defect.Defect) error {
-	faulty, intact := worker{defect: d.Name}, worker{}
+	faulty := worker{defect: d.Name}
+	intact := worker{}
 	defer faulty.stop()
 	defer intact.stop()
 	for s.Found == "" && s.Runs < *seeds && s.Seed < maxDraws {
@@ -92,7 +95,8 @@ func (s *search) run(d defect.Defect) error {
 		if err != nil {
 			return err
 		}
-		s.Runs, s.Found = s.Runs+1, v.Kind
+		s.Runs = s.Runs + 1
+		s.Found = v.Kind
 		if s.Found != "" {
 			fmt.Printf("%s: seed %d: %v\n", d.Name, s.Seed, v)
 		}

@@ -73,7 +73,8 @@ func main() {
 
 // runSeeds runs the seeds that the flags select, and prints a summary.
 func runSeeds() error {
-	count, limit := max(*seeds, *twice), *duration
+	count := max(*seeds, *twice)
+	limit := *duration
 	if count == 0 && limit == 0 {
 		limit = 2 * time.Minute
 	}

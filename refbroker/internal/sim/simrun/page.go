@@ -15,7 +15,8 @@ func writeSection(name, text string) error {
 	if err != nil {
 		return err
 	}
-	begin, end := "<!-- begin "+name+" -->\n", "<!-- end "+name+" -->\n"
+	begin := "<!-- begin " + name + " -->\n"
+	end := "<!-- end " + name + " -->\n"
 	before, rest, _ := strings.Cut(string(old), begin)
 	_, after, ok := strings.Cut(rest, end)
 	if !ok {

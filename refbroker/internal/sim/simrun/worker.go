@@ -73,7 +73,9 @@ func (w *worker) start() error {
 	cmd.Env = append(os.Environ(), workerVariable+"=1", profileVariable+"="+w.profileDir, "GOMAXPROCS=1", "TZ=UTC")
 	cmd.Env = append(cmd.Env, defect.Variable+"="+w.defect)
 	w.stderr.Reset()
-	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = os.Stdout, &w.stderr, []*os.File{theirs}
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = &w.stderr
+	cmd.ExtraFiles = []*os.File{theirs}
 	if w.requests, err = cmd.StdinPipe(); err == nil {
 		err = cmd.Start()
 	}
@@ -81,7 +83,8 @@ func (w *worker) start() error {
 		responses.Close()
 		return err
 	}
-	w.cmd, w.responses = cmd, responses
+	w.cmd = cmd
+	w.responses = responses
 	return nil
 }
 
@@ -142,7 +145,8 @@ func serveRequests(t *testing.T) (err error) {
 	}
 	var started atomic.Int64 // the CPU time at the start of the current scenario
 	go enforceLimits(&started)
-	requests, responses := json.NewDecoder(os.Stdin), json.NewEncoder(os.NewFile(3, "responses"))
+	requests := json.NewDecoder(os.Stdin)
+	responses := json.NewEncoder(os.NewFile(3, "responses"))
 	for requests.More() {
 		var req request
 		if err := requests.Decode(&req); err != nil {

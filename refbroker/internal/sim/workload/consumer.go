@@ -88,8 +88,10 @@ func (m *member) awaitEnd(lifetime time.Duration) time.Duration {
 // handle processes a message, or fails to. After an error the driver asks for a retry. After a crash the broker hears
 // nothing, and has to deliver the message again by itself.
 func (m *member) handle(r *driver.Received) error {
-	w, message := m.w, identify(r.Body, r.Key)
-	message.Queue, message.Retry = history.Queue{Topic: Topic, Broker: r.Broker, ID: int(r.Queue)}, r.Retry
+	w := m.w
+	message := identify(r.Body, r.Key)
+	message.Queue = history.Queue{Topic: Topic, Broker: r.Broker, ID: int(r.Queue)}
+	message.Retry = r.Retry
 	if !r.Retry {
 		message.Offset = r.Offset
 	}

@@ -92,7 +92,9 @@ func (w *Workload) isDelivered() bool {
 		group string
 		id    int64
 	}
-	expected, processed, rolledBack := map[int64]bool{}, map[delivery]bool{}, map[int64]bool{}
+	expected := map[int64]bool{}
+	processed := map[delivery]bool{}
+	rolledBack := map[int64]bool{}
 	written := w.now() - w.History.Config.FlushInterval // later messages may still be in the transient store pool
 	for i := range w.History.Ops {
 		switch op := &w.History.Ops[i]; {
@@ -106,7 +108,8 @@ func (w *Workload) isDelivered() bool {
 	}
 	for _, r := range w.History.Replicas {
 		for _, m := range r.Messages {
-			expected[m.ID], rolledBack[m.ID] = true, false
+			expected[m.ID] = true
+			rolledBack[m.ID] = false
 		}
 	}
 	for id := range expected {

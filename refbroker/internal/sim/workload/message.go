@@ -54,7 +54,8 @@ func describeRecord(record *protocol.Message, broker string, retry bool) history
 	key, _ := protocol.Property(record.Properties, protocol.PropKeys)
 	m := identify(record.Body, key)
 	m.Corrupt = m.Corrupt || strings.ContainsRune(record.Properties, 0) // an unwritten sector; nobody sends zeros there
-	m.Queue, m.Retry = history.Queue{Topic: Topic, Broker: broker, ID: int(record.QueueID)}, retry
+	m.Queue = history.Queue{Topic: Topic, Broker: broker, ID: int(record.QueueID)}
+	m.Retry = retry
 	if !retry {
 		m.Offset = record.QueueOffset
 	}

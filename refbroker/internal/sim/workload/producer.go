@@ -59,7 +59,8 @@ func (w *Workload) runProducer(d driver.Driver, host string) {
 // messages in flight.
 func (w *Workload) runSender(p driver.Producer, r *rand.Rand, kind Kind) {
 	for task.Sleep(w.ctx.Done(), drawDuration(r, 2*w.Mix.SendInterval)) && !task.Stopped(w.stopSending) {
-		m, done := w.drawMessage(r, kind), make(chan struct{})
+		m := w.drawMessage(r, kind)
+		done := make(chan struct{})
 		m.Token = done
 		p.Send(m)
 		if kind == Ordered {
@@ -94,7 +95,8 @@ func (w *Workload) drawMessage(r *rand.Rand, kind Kind) *driver.Message {
 		known.Transactional = true
 	}
 	id := w.register(known)
-	m.Key, m.Body = keyOf(id), bodyOf(id)
+	m.Key = keyOf(id)
+	m.Body = bodyOf(id)
 	return m
 }
 
@@ -102,7 +104,8 @@ func (w *Workload) drawMessage(r *rand.Rand, kind Kind) *driver.Message {
 func (w *Workload) register(m history.Message) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	m.ID, m.Offset = int64(len(w.sent)+1), history.NoOffset
+	m.ID = int64(len(w.sent) + 1)
+	m.Offset = history.NoOffset
 	w.sent = append(w.sent, m)
 	return m.ID
 }

@@ -133,25 +133,39 @@ func (c *tappedConn) describeRequest(op *history.Op, cmd *protocol.Command) (err
 	case protocol.CodePullMessage:
 		var h protocol.PullMessageRequestHeader
 		err = h.Decode(cmd.Fields)
-		op.Kind, op.Group, op.Queue, op.Offset = history.Pull, h.ConsumerGroup, c.queue(h.Topic, h.QueueID), h.QueueOffset
+		op.Kind = history.Pull
+		op.Group = h.ConsumerGroup
+		op.Queue = c.queue(h.Topic, h.QueueID)
+		op.Offset = h.QueueOffset
 	case protocol.CodePopMessage:
-		op.Kind, op.Group, op.Invisible = history.Pop, string(Pop), c.w.Mix.InvisibleTime
+		op.Kind = history.Pop
+		op.Group = string(Pop)
+		op.Invisible = c.w.Mix.InvisibleTime
 	case protocol.CodeAckMessage:
 		var h protocol.AckMessageRequestHeader
 		err = h.Decode(cmd.Fields)
-		op.Kind, op.Group, op.Messages = history.Ack, h.ConsumerGroup, c.lookUp(h.ExtraInfo)
+		op.Kind = history.Ack
+		op.Group = h.ConsumerGroup
+		op.Messages = c.lookUp(h.ExtraInfo)
 	case protocol.CodeConsumerSendMsgBack:
 		var h protocol.ConsumerSendMsgBackRequestHeader
 		err = h.Decode(cmd.Fields)
-		op.Kind, op.Group, op.Messages = history.SendBack, h.Group, c.lookUp(h.OriginMsgID)
+		op.Kind = history.SendBack
+		op.Group = h.Group
+		op.Messages = c.lookUp(h.OriginMsgID)
 	case protocol.CodeUpdateConsumerOffset:
 		var h protocol.UpdateConsumerOffsetRequestHeader
 		err = h.Decode(cmd.Fields)
-		op.Kind, op.Group, op.Queue, op.Offset = history.CommitOffset, h.ConsumerGroup, c.queue(h.Topic, h.QueueID), h.CommitOffset
+		op.Kind = history.CommitOffset
+		op.Group = h.ConsumerGroup
+		op.Queue = c.queue(h.Topic, h.QueueID)
+		op.Offset = h.CommitOffset
 	case protocol.CodeQueryConsumerOffset:
 		var h protocol.QueryConsumerOffsetRequestHeader
 		err = h.Decode(cmd.Fields)
-		op.Kind, op.Group, op.Queue = history.QueryOffset, h.ConsumerGroup, c.queue(h.Topic, h.QueueID)
+		op.Kind = history.QueryOffset
+		op.Group = h.ConsumerGroup
+		op.Queue = c.queue(h.Topic, h.QueueID)
 	}
 	return err
 }
@@ -222,7 +236,8 @@ func (c *tappedConn) describeResult(op *history.Op, cmd *protocol.Command) (err 
 		err = h.Decode(cmd.Fields)
 		for i := range op.Messages {
 			if m := &op.Messages[i]; !isDeferred(m) {
-				m.Queue.ID, m.Offset = int(h.QueueID), h.QueueOffset+int64(i)
+				m.Queue.ID = int(h.QueueID)
+				m.Offset = h.QueueOffset + int64(i)
 			}
 		}
 	case history.QueryOffset:

@@ -26,7 +26,8 @@ func (c *scriptedConn) Read(p []byte) (int, error) {
 	if len(c.incoming) == 0 {
 		return 0, io.EOF
 	}
-	p[0], c.incoming = c.incoming[0], c.incoming[1:]
+	p[0] = c.incoming[0]
+	c.incoming = c.incoming[1:]
 	return 1, nil
 }
 

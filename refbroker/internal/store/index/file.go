@@ -108,7 +108,9 @@ func (f *indexFile) init() error {
 	}
 	switch want := f.entryOffset(f.limit); {
 	case size < want:
-		f.short, f.header.Count, f.written = true, 1, 1
+		f.short = true
+		f.header.Count = 1
+		f.written = 1
 		return nil
 	case size > want:
 		return vfs.Repairablef("%s has %d bytes, but maxHashSlotNum=%d and maxIndexNum=%d require %d; set them to the values "+
@@ -172,10 +174,12 @@ func (f *indexFile) put(hash int32, phys, storeTime int64) {
 	f.tail = entry{hash, phys, int32(seconds), prev}.appendTo(f.tail)
 	f.setSlot(slot, h.Count)
 	if h.Count <= 1 {
-		h.BeginPhys, h.BeginTime = phys, storeTime
+		h.BeginPhys = phys
+		h.BeginTime = storeTime
 	}
 	h.Count++
-	h.EndPhys, h.EndTime = phys, storeTime
+	h.EndPhys = phys
+	h.EndTime = storeTime
 	f.changed = true
 }
 

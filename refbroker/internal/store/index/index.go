@@ -125,9 +125,12 @@ func (x *Index) rollFile() (*indexFile, error) {
 	}
 	f.short = false
 	if last != nil {
-		f.tail, f.written = entry{phys: last.header.EndPhys + 1}.appendTo(nil), 0
-		f.header.BeginTime, f.header.EndTime = last.header.EndTime, last.header.EndTime
-		f.header.BeginPhys, f.header.EndPhys = last.header.EndPhys, last.header.EndPhys
+		f.tail = entry{phys: last.header.EndPhys + 1}.appendTo(nil)
+		f.written = 0
+		f.header.BeginTime = last.header.EndTime
+		f.header.EndTime = last.header.EndTime
+		f.header.BeginPhys = last.header.EndPhys
+		f.header.EndPhys = last.header.EndPhys
 	}
 	f.newTable()
 	x.mu.Lock()
@@ -165,7 +168,9 @@ func (x *Index) sealFile(f *indexFile) error {
 	}
 	x.lastFullTime.Store(f.header.EndTime)
 	f.mu.Lock()
-	f.table, f.dirty, f.tail = nil, nil, nil
+	f.table = nil
+	f.dirty = nil
+	f.tail = nil
 	f.mu.Unlock()
 	return nil
 }
@@ -271,7 +276,8 @@ func (x *Index) Query(topic, key string, limit int, begin, end int64) (found []i
 		f := files[i]
 		if i == len(files)-1 {
 			f.mu.RLock()
-			time, phys = f.header.EndTime, f.header.EndPhys
+			time = f.header.EndTime
+			phys = f.header.EndPhys
 			f.mu.RUnlock()
 		}
 		var failed error

@@ -76,7 +76,9 @@ func (x *Index) repairOlder() error {
 			if err := errors.Join(f.rebuild(before.EndPhys, x.log.FileEnd(), nil), f.writeRebuilt(x.log, before)); err != nil {
 				return fmt.Errorf("repair index: %w", err)
 			}
-			f.table, f.dirty, f.tail = nil, nil, nil
+			f.table = nil
+			f.dirty = nil
+			f.tail = nil
 		}
 		before = f.header
 	}
@@ -214,7 +216,9 @@ func (x *Index) previousHeader() header {
 // Entries that may be torn are then checked against the log, and the last record's entries are dropped.
 func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 	f.newTable()
-	f.tail, f.header.Count, f.header.SlotCount = nil, 1, 0
+	f.tail = nil
+	f.header.Count = 1
+	f.header.SlotCount = 0
 	last := begin
 	buf := make([]byte, 4096*entrySize)
 	for f.header.Count < f.limit {
@@ -313,7 +317,10 @@ func (f *indexFile) writeRebuilt(log Log, before header) error {
 // setHeaderBounds sets the header's times and offsets from the first and last record.
 func (f *indexFile) setHeaderBounds(log Log, before header) error {
 	h := &f.header
-	h.BeginTime, h.EndTime, h.BeginPhys, h.EndPhys = before.EndTime, before.EndTime, before.EndPhys, before.EndPhys
+	h.BeginTime = before.EndTime
+	h.EndTime = before.EndTime
+	h.BeginPhys = before.EndPhys
+	h.EndPhys = before.EndPhys
 	if h.Count == 1 {
 		return nil
 	}
@@ -325,7 +332,8 @@ func (f *indexFile) setHeaderBounds(log Log, before header) error {
 	if err != nil {
 		return err
 	}
-	h.BeginPhys, h.EndPhys = first.phys, last.phys
+	h.BeginPhys = first.phys
+	h.EndPhys = last.phys
 	if t, ok := log.StoreTimeAt(last.phys); ok {
 		h.EndTime = t
 	}

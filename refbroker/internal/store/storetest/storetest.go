@@ -55,7 +55,8 @@ func unpackOne(path string, h *tar.Header, r io.Reader) error {
 
 // writeSparse leaves out the blocks that are zero.
 func writeSparse(f *os.File, r io.Reader) error {
-	block, zeros := make([]byte, 64<<10), make([]byte, 64<<10)
+	block := make([]byte, 64<<10)
+	zeros := make([]byte, 64<<10)
 	for at := int64(0); ; at += int64(len(block)) {
 		n, err := io.ReadFull(r, block)
 		if !bytes.Equal(block[:n], zeros[:n]) {

@@ -194,7 +194,8 @@ func (d *Disk) losePower(lose func(*node)) {
 
 func (d *Disk) restart() {
 	d.generation++
-	d.down, d.opsUntilDown = false, -1
+	d.down = false
+	d.opsUntilDown = -1
 	for _, n := range d.all() {
 		n.release()
 	}
@@ -263,7 +264,8 @@ func (d *Disk) FlipBit(path string) (int64, error) {
 	}
 	i := written[d.random.IntN(len(written))]
 	p := &n.pages[i]
-	at, bit := d.random.IntN(len(bytes.TrimRight(p.cache, "\x00"))), byte(1)<<d.random.IntN(8)
+	at := d.random.IntN(len(bytes.TrimRight(p.cache, "\x00")))
+	bit := byte(1) << d.random.IntN(8)
 	p.cache[at] ^= bit
 	p.medium.write()[at] ^= bit
 	return p.offset + int64(at), nil

@@ -93,7 +93,9 @@ func (s *script) forget() {
 }
 
 func (s *script) inFile(r *rand.Rand, name string) {
-	off, n, c := r.Int64N(20_000), 1+r.Int64N(9000), byte(1+r.IntN(255))
+	off := r.Int64N(20_000)
+	n := 1 + r.Int64N(9000)
+	c := byte(1 + r.IntN(255))
 	what := r.IntN(5)
 	f := s.files[name]
 	if f == nil {
@@ -229,7 +231,8 @@ func TestCrashLosesWhatIsNotSynced(t *testing.T) {
 			must(t, f.Sync(), d.SyncDir("/"), f.Truncate(1))
 		}, []string{"f=xyz", "f=x", "f=x00"}},
 		{"rename is both or nothing", func(t *testing.T, d *Disk) {
-			f, g := create(t, d, "/f"), create(t, d, "/g")
+			f := create(t, d, "/f")
+			g := create(t, d, "/g")
 			mustWrite(t, f, []byte("new"), 0)
 			mustWrite(t, g, []byte("old"), 0)
 			must(t, f.Sync(), g.Sync(), d.SyncDir("/"), d.Rename("/f", "/g"))
@@ -260,7 +263,8 @@ func TestCrashLosesWhatIsNotSynced(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
 			seen := outcomes(t, row.build, summary)
-			got, want := slices.Sorted(maps.Keys(seen)), slices.Sorted(slices.Values(row.want))
+			got := slices.Sorted(maps.Keys(seen))
+			want := slices.Sorted(slices.Values(row.want))
 			if d := cmp.Diff(want, got); d != "" {
 				t.Errorf("-want +got, of %v:\n%s", seen, d)
 			}
@@ -287,7 +291,8 @@ func summary(d *Disk) string {
 // TestCrashTearsPages: a page can be torn after any sector, or be any mix of sectors.
 func TestCrashTearsPages(t *testing.T) {
 	t.Parallel()
-	cuts, mixes := map[int]bool{}, 0
+	cuts := map[int]bool{}
+	mixes := 0
 	for seed := range uint64(3000) {
 		d := NewDisk(seed, 0)
 		f := create(t, d, "/f")

@@ -77,7 +77,9 @@ func (n *fileNode) clone() fileNode {
 		c.pages[i].medium = c.pages[i].medium.clone()
 	}
 	c.copyCache()
-	c.lockedBy, c.mapped, c.view = nil, 0, nil
+	c.lockedBy = nil
+	c.mapped = 0
+	c.view = nil
 	return c
 }
 
@@ -86,7 +88,9 @@ func (n *fileNode) release() {
 	if n.view != nil {
 		n.copyCache()
 	}
-	n.lockedBy, n.mapped, n.view = nil, 0, nil
+	n.lockedBy = nil
+	n.mapped = 0
+	n.view = nil
 }
 
 func (n *fileNode) copyCache() {
@@ -146,7 +150,8 @@ func (n *fileNode) clear(off, end int64) {
 		if p.cache != nil {
 			clear(p.cache[from:to])
 		}
-		p.dirty, p.dropped = true, false
+		p.dirty = true
+		p.dropped = false
 	})
 }
 
@@ -167,7 +172,8 @@ func (n *fileNode) sync() {
 			p.writeBack()
 		}
 	}
-	n.diskSize, n.resized = n.size, false
+	n.diskSize = n.size
+	n.resized = false
 }
 
 // writeBackSome writes back random pages, and possibly the length.
@@ -178,7 +184,8 @@ func (n *fileNode) writeBackSome(r *rand.Rand) {
 		}
 	}
 	if r.IntN(2) == 0 {
-		n.diskSize, n.resized = n.size, false
+		n.diskSize = n.size
+		n.resized = false
 	}
 }
 
@@ -248,8 +255,12 @@ func (n *fileNode) resetToMedium() {
 		cache := p.medium.clone()
 		n.pages[i] = page{offset: p.offset, cache: cache, medium: p.medium, allocated: p.allocated || cache != nil}
 	}
-	n.size, n.resized = n.diskSize, false
-	n.lockedBy, n.mapped, n.view = nil, 0, nil // restart misses a file whose removal the power loss undoes
+	n.size = n.diskSize
+	n.resized = false
+	// restart misses a file whose removal the power loss undoes
+	n.lockedBy = nil
+	n.mapped = 0
+	n.view = nil
 }
 
 // diskFile is an open file of a Disk.
@@ -332,7 +343,9 @@ func (f *diskFile) write(b []byte, off int64, dying bool) (int, error) {
 			if !p.allocated {
 				d.used += pageSize
 			}
-			p.dirty, p.dropped, p.allocated = true, false, true
+			p.dirty = true
+			p.dropped = false
+			p.allocated = true
 		})
 		n.modified = time.Now()
 	}

@@ -153,7 +153,8 @@ func (c *conn) Write(b []byte) (int, error) {
 		if c.writable == nil {
 			c.writable = make(chan struct{})
 		}
-		writable, timeout := c.writable, time.After(min(c.writeDeadline, c.resetAt)-now)
+		writable := c.writable
+		timeout := time.After(min(c.writeDeadline, c.resetAt) - now)
 		c.net.mu.Unlock()
 		select {
 		case <-writable:
@@ -179,7 +180,8 @@ func (c *conn) getsResponses() bool { return c.reachesPeer() && c.peer.link.bloc
 // retransmission timeout closes the congestion window.
 func (c *conn) send(s segment, now instant) {
 	if c.unackedSince == never && !c.getsResponses() {
-		c.unackedSince, c.retransmitAt = now, now+minRTO
+		c.unackedSince = now
+		c.retransmitAt = now + minRTO
 	}
 	s.arrival = never
 	if c.reachesPeer() && now-minRTO < c.unackedSince {
@@ -266,7 +268,8 @@ func (c *conn) close() {
 	if c.err != nil {
 		return
 	}
-	now, end := c.net.now(), io.EOF
+	now := c.net.now()
+	end := io.EOF
 	if c.nextArrival() <= now && c.segments[0].end == nil {
 		end = syscall.ECONNRESET
 	}

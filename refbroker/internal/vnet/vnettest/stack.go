@@ -141,7 +141,9 @@ func (s *Stack) connect(to netip.AddrPort) (*conn, error) {
 	n := s.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	out, back, l := n.link(s.ip, to.Addr()), n.link(to.Addr(), s.ip), n.listenerAt(to)
+	out := n.link(s.ip, to.Addr())
+	back := n.link(to.Addr(), s.ip)
+	l := n.listenerAt(to)
 	switch {
 	case s.closed:
 		return nil, syscall.ENETDOWN
@@ -150,7 +152,8 @@ func (s *Stack) connect(to netip.AddrPort) (*conn, error) {
 	case l == nil:
 		return nil, syscall.ECONNREFUSED
 	}
-	client, server := newConn(s, netip.AddrPortFrom(s.ip, n.ephemeralPort()), out), newConn(l.stack, to, back)
+	client := newConn(s, netip.AddrPortFrom(s.ip, n.ephemeralPort()), out)
+	server := newConn(l.stack, to, back)
 	client.peer, server.peer = server, client
 	n.conns = append(n.conns, client, server)
 	l.backlog <- server

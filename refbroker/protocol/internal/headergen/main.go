@@ -169,7 +169,8 @@ func (h *%[1]s) Decode(fields Fields) error {
 func writeAppendTo(out *bytes.Buffer, header string, fields []field) {
 	fmt.Fprintf(out, "\n// AppendTo implements Header.\nfunc (h *%s) AppendTo(e *FieldEncoder) {\n", header)
 	for _, f := range fields {
-		value, kind := "h."+f.name, kinds[f.kind]
+		value := "h." + f.name
+		kind := kinds[f.kind]
 		switch {
 		case f.optional:
 			fmt.Fprintf(out, "if %s.Set {\n%s\n}\n", value, fmt.Sprintf(kind.encode, f.key, value+".Value"))

@@ -62,7 +62,8 @@ func sourceOf(o *driver.Options, cfg *driver.ConsumerConfig) (s source) {
 	case cfg.Broadcast:
 		s.subscription = groupQueue(cfg.Group, cfg.Instance)
 	case !isClassic(o):
-		s.address, s.options.SourceCapabilities = cfg.Topic+"::"+groupQueue(cfg.Group, cfg.Topic), isTopic
+		s.address = cfg.Topic + "::" + groupQueue(cfg.Group, cfg.Topic)
+		s.options.SourceCapabilities = isTopic
 		return s
 	case s.options.Filters == nil:
 		s.address = "queue://" + consumerQueue(cfg.Group, cfg.Topic)
@@ -70,7 +71,10 @@ func sourceOf(o *driver.Options, cfg *driver.ConsumerConfig) (s source) {
 	default:
 		s.subscription = groupQueue(cfg.Group, cfg.Topic)
 	}
-	s.address, s.options.Name, s.options.SourceCapabilities = topicAddress(o, cfg.Topic), s.subscription, isTopic
-	s.options.SourceDurability, s.options.SourceExpiryPolicy = client.DurabilityUnsettledState, client.ExpiryPolicyNever
+	s.address = topicAddress(o, cfg.Topic)
+	s.options.Name = s.subscription
+	s.options.SourceCapabilities = isTopic
+	s.options.SourceDurability = client.DurabilityUnsettledState
+	s.options.SourceExpiryPolicy = client.ExpiryPolicyNever
 	return s
 }

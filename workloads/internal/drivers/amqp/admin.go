@@ -21,7 +21,8 @@ func NewAdmin(o driver.Options) (driver.Admin, error) {
 	a := &admin{options: o, turn: semaphore.NewWeighted(1)}
 	a.server = (classic{a})
 	if !isClassic(&o) {
-		a.server, a.target = artemis{a}, managementAddress
+		a.server = artemis{a}
+		a.target = managementAddress
 	}
 	return a, nil
 }
@@ -75,7 +76,8 @@ func (a *admin) exchange(ctx context.Context, f func(*channel) error) (err error
 	defer a.turn.Release(1)
 	if a.channel == nil || a.channel.client.Err() != nil {
 		if a.channel, a.first, err = peer.Dial(ctx, a.options.Addresses, a.first, a.dial); err != nil {
-			a.channel, a.first = nil, a.first+1
+			a.channel = nil
+			a.first = a.first + 1
 			return err
 		}
 	}

@@ -75,7 +75,8 @@ func sendBare(ctx context.Context, o driver.Options) time.Duration {
 	session := must(c.NewSession(ctx, nil))
 	link := must(session.NewSender(ctx, topic, &client.SenderOptions{TargetCapabilities: isTopic, SettlementMode: client.SenderSettleModeUnsettled.Ptr()}))
 	m := &client.Message{Header: &client.MessageHeader{Durable: true}, Data: [][]byte{body}}
-	receipts, start := make([]client.SendReceipt, inFlight), time.Now()
+	receipts := make([]client.SendReceipt, inFlight)
+	start := time.Now()
 	for i := range burst + inFlight {
 		if i >= inFlight {
 			must(receipts[i%inFlight].Wait(ctx))

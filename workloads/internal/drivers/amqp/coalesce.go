@@ -52,7 +52,8 @@ func (c *coalescingConn) flush() {
 		c.mu.Lock()
 		c.pending = append(c.pending[:0], c.pending[len(frames):]...)
 		if err != nil {
-			c.pending, c.err = nil, err
+			c.pending = nil
+			c.err = err
 			_ = c.Conn.Close()
 		}
 		c.changed.Broadcast()

@@ -103,7 +103,8 @@ func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.
 		r.MessageGroup = *m.Properties.GroupID
 	}
 	if m.Header != nil {
-		r.Attempt, r.Priority = int(m.Header.DeliveryCount), m.Header.Priority
+		r.Attempt = int(m.Header.DeliveryCount)
+		r.Priority = m.Header.Priority
 	}
 	settle := context.Background() // a message that has been handled is settled, even if the member is leaving
 	for ; ; r.Attempt++ {

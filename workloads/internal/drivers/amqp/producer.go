@@ -112,7 +112,8 @@ func resultOf(state client.DeliveryState) driver.Result {
 			r.Remark = string(state.Error.Condition) + ": " + state.Error.Description
 		}
 	default:
-		r.Code, r.Remark = codeReleased, fmt.Sprint(state)
+		r.Code = codeReleased
+		r.Remark = fmt.Sprint(state)
 	}
 	return r
 }

@@ -38,7 +38,8 @@ func (b *ackBatcher) finish(tag uint64, needsAck bool) error {
 		b.prefix++
 		delete(b.finished, b.prefix)
 		if needsAck {
-			b.waiting, b.last = b.waiting+1, b.prefix
+			b.waiting = b.waiting + 1
+			b.last = b.prefix
 		}
 	}
 	if b.waiting < b.size {

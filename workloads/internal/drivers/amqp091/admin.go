@@ -165,9 +165,11 @@ func (a *admin) CreateGroup(ctx context.Context, g driver.GroupConfig) (exists b
 		return false, nil
 	}
 	topic := g.Topics[0]
-	queues, create := []string{queueName(g.Name, topic)}, a.createGroupQueue
+	queues := []string{queueName(g.Name, topic)}
+	create := a.createGroupQueue
 	if a.usesStreams() {
-		queues, create = []string{offsetsName(g.Name, topic), lockName(g.Name, topic)}, a.createStreamGroup
+		queues = []string{offsetsName(g.Name, topic), lockName(g.Name, topic)}
+		create = a.createStreamGroup
 	}
 	err = a.do(ctx, func(s *session) (err error) {
 		if exists, err = s.exists(queues[0], false); exists || err != nil {
@@ -191,7 +193,8 @@ func (a *admin) createGroupQueue(s *session, g *driver.GroupConfig, topic string
 }
 
 func (a *admin) createStreamGroup(s *session, g *driver.GroupConfig, topic string) error {
-	offsets, lock := offsetsName(g.Name, topic), lockName(g.Name, topic)
+	offsets := offsetsName(g.Name, topic)
+	lock := lockName(g.Name, topic)
 	_, offsetsErr := s.QueueDeclare(offsets, true, false, false, false, a.queueArguments(0))
 	_, lockErr := s.QueueDeclare(lock, true, false, false, false, amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum, "x-delivery-limit": -1})
 	return cmp.Or(offsetsErr, lockErr, s.appendEntry(offsets, typeCommit, 0), s.appendEntry(lock, "", 0))

@@ -27,7 +27,8 @@ func BenchmarkAgainstBareLoop(b *testing.B) {
 	if address == "" {
 		b.Skip("set RMQBENCH_RABBITMQ to the host:port of a RabbitMQ node")
 	}
-	options, name := driver.Options{Addresses: []string{address}}, "rmqbench-"+rand.Text()
+	options := driver.Options{Addresses: []string{address}}
+	name := "rmqbench-" + rand.Text()
 	a := must(NewAdmin(options)).(*admin)
 	must(a.CreateTopics(b.Context(), []string{name}, 1, ""))
 	must(a.CreateGroup(b.Context(), driver.GroupConfig{Name: name, Topics: []string{name}}))

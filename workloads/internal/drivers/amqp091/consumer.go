@@ -46,9 +46,11 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 	if cfg.Mode == driver.Pull || cfg.Mode == driver.Pop {
 		m.prefetch = cmp.Or(cfg.PullBatch, max(defaultPullBatch, cfg.Threads))
 	}
-	subscribe, serve := m.subscribeToQueue, m.consumeQueue
+	subscribe := m.subscribeToQueue
+	serve := m.consumeQueue
 	if d.usesStreams() {
-		subscribe, serve = m.joinStream, m.consumeStream
+		subscribe = m.joinStream
+		serve = m.consumeStream
 	}
 	m.Link = peer.Link[*session]{
 		Addresses: d.addressesFrom(cfg.Stagger), Serve: serve, Report: d.reportLink,

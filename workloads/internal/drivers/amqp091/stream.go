@@ -254,7 +254,8 @@ func (a streamAdmin) Stored(ctx context.Context, topic string, _ driver.Queue, o
 
 // Rewind finds a time in two steps, because the server finds only the chunk for a whole second.
 func (a streamAdmin) Rewind(ctx context.Context, group, topic string, to driver.Place, _ bool) (map[driver.Queue]int64, error) {
-	from, at := any(to.Offset), to.At.Truncate(time.Millisecond)
+	from := any(to.Offset)
+	at := to.At.Truncate(time.Millisecond)
 	if !at.IsZero() {
 		from = at
 	} else if to.Offset < 0 {

@@ -258,7 +258,8 @@ func received(m *primitive.MessageExt) driver.Received {
 		Flag: m.Flag, Properties: (*properties)(m),
 	}
 	if m.Queue != nil {
-		r.Broker, r.Queue = m.Queue.BrokerName, int32(m.Queue.QueueId)
+		r.Broker = m.Queue.BrokerName
+		r.Queue = int32(m.Queue.QueueId)
 		r.Retry = strings.HasPrefix(m.Queue.Topic, retryPrefix)
 	}
 	if topic := m.GetProperty(primitive.PropertyRetryTopic); r.Retry && topic != "" {

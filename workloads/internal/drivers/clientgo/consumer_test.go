@@ -20,7 +20,8 @@ import (
 
 func TestReceived(t *testing.T) {
 	t.Parallel()
-	queue, again := &primitive.MessageQueue{Topic: "t", BrokerName: "b", QueueId: 2}, &primitive.MessageQueue{Topic: "%RETRY%g", BrokerName: "b"}
+	queue := &primitive.MessageQueue{Topic: "t", BrokerName: "b", QueueId: 2}
+	again := &primitive.MessageQueue{Topic: "%RETRY%g", BrokerName: "b"}
 	for _, c := range []struct {
 		name  string
 		topic string
@@ -40,7 +41,10 @@ func TestReceived(t *testing.T) {
 			if c.queue == again {
 				m.WithProperty(primitive.PropertyRetryTopic, "t")
 			}
-			c.want.Tag, c.want.Key, c.want.Offset, c.want.Stored = "tag", "key", 7, time.UnixMilli(5)
+			c.want.Tag = "tag"
+			c.want.Key = "key"
+			c.want.Offset = 7
+			c.want.Stored = time.UnixMilli(5)
 			got := received(m)
 			if tag, _ := got.Properties.Lookup("TAGS"); tag != "tag" {
 				t.Errorf("the property TAGS is %q", tag)
@@ -150,7 +154,8 @@ func TestCloseReturns(t *testing.T) {
 		t.Run(why, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				hold, f := make(chan struct{}), &fakeMember{}
+				hold := make(chan struct{})
+				f := &fakeMember{}
 				if stuck.client {
 					f.shut = hold
 				}

@@ -57,7 +57,8 @@ func (l *logger) reportFailure(op driver.Op, text string) {
 	failure := driver.ClientError{Op: op, Text: text}
 	if m := responsePattern.FindStringSubmatch(text); m != nil {
 		code, _ := strconv.ParseInt(m[1], 10, 32) // cannot fail: at most nine digits
-		failure.Code, failure.Text = int32(code), m[2]
+		failure.Code = int32(code)
+		failure.Text = m[2]
 	}
 	if report := l.report.Load(); report != nil {
 		(*report)(failure)

@@ -83,7 +83,8 @@ func (out *outgoing) message(topic string, i *driver.Item) *primitive.Message {
 // withQueue fills in the broker and queue of a send if the response lacks them.
 func (out *outgoing) withQueue(r driver.Result) driver.Result {
 	if r.Broker == "" && out.queue.BrokerName != "" {
-		r.Broker, r.Queue = out.queue.BrokerName, int32(out.queue.QueueId)
+		r.Broker = out.queue.BrokerName
+		r.Queue = int32(out.queue.QueueId)
 	}
 	return r
 }
@@ -131,19 +132,24 @@ func resultOf(res *primitive.SendResult, err error) driver.Result {
 	}
 	out := driver.Result{Offset: res.QueueOffset}
 	if q := res.MessageQueue; q != nil {
-		out.Broker, out.Queue = q.BrokerName, int32(q.QueueId)
+		out.Broker = q.BrokerName
+		out.Queue = int32(q.QueueId)
 	}
 	switch res.Status {
 	case primitive.SendOK:
 		out.Outcome = driver.Acked
 	case primitive.SendFlushDiskTimeout:
-		out.Outcome, out.Code = driver.FlushDiskTimeout, 10
+		out.Outcome = driver.FlushDiskTimeout
+		out.Code = 10
 	case primitive.SendFlushSlaveTimeout:
-		out.Outcome, out.Code = driver.FlushSlaveTimeout, 12
+		out.Outcome = driver.FlushSlaveTimeout
+		out.Code = 12
 	case primitive.SendSlaveNotAvailable:
-		out.Outcome, out.Code = driver.SlaveNotAvailable, 11
+		out.Outcome = driver.SlaveNotAvailable
+		out.Code = 11
 	default:
-		out.Outcome, out.Remark = driver.Broken, "the client returned an unknown send status"
+		out.Outcome = driver.Broken
+		out.Remark = "the client returned an unknown send status"
 	}
 	return out
 }

@@ -129,7 +129,8 @@ func (r *requestSender) send(ctx context.Context, m *driver.Message) driver.Resu
 	out := outgoingOf(m)
 	msg := out.messages[0]
 	msg.Body = bytes.Clone(msg.Body) // the client may still read it after the timeout
-	ended, begun := make(chan error, 1), time.Now()
+	ended := make(chan error, 1)
+	begun := time.Now()
 	err := r.request(ctx, r.timeout, func(_ context.Context, reply *primitive.Message, err error) {
 		if reply != nil || err != nil {
 			select {

@@ -39,7 +39,8 @@ func TestOutgoing(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			c.m.Topic, c.m.Queue = "t", 6
+			c.m.Topic = "t"
+			c.m.Queue = 6
 			out := outgoingOf(&c.m)
 			var got []map[string]string
 			for _, m := range out.messages {
@@ -132,7 +133,8 @@ func TestRequests(t *testing.T) {
 				}}
 				begin := time.Now()
 				got := r.send(ctx, &driver.Message{Request: true, Body: body, Queue: -1})
-				c.want.Offset, got.Remark = -1, ""
+				c.want.Offset = -1
+				got.Remark = ""
 				if d := cmp.Diff(c.want, got); d != "" || time.Since(begin) != c.took {
 					t.Errorf("after %s, want %s (-want +got):\n%s", time.Since(begin), c.took, d)
 				}

@@ -77,7 +77,9 @@ func newRig(t *testing.T, messageType string, settings map[string]string) rig {
 // producer returns a producer, and a function that sends a message and waits for its result.
 func (r rig) producer(cfg driver.ProducerConfig) (driver.Producer, func(driver.Message) driver.Result) {
 	results := make(chan driver.Result, 1)
-	cfg.Topic, cfg.Instance, cfg.Timeout = topic, "p", time.Minute
+	cfg.Topic = topic
+	cfg.Instance = "p"
+	cfg.Timeout = time.Minute
 	cfg.Done = func(_ *driver.Message, result driver.Result) { results <- result }
 	p, err := r.d.NewProducer(r.Context(), cfg)
 	if err != nil {
@@ -97,7 +99,9 @@ func (r rig) producer(cfg driver.ProducerConfig) (driver.Producer, func(driver.M
 // consumer returns the deliveries of a member that is ready. It fails the first delivery of the body "fail".
 func (r rig) consumer(cfg driver.ConsumerConfig) <-chan driver.Received {
 	got := make(chan driver.Received, 100)
-	cfg.Topic, cfg.Group, cfg.Instance = topic, "space%"+cfg.Group, "c"
+	cfg.Topic = topic
+	cfg.Group = "space%" + cfg.Group
+	cfg.Instance = "c"
 	cfg.Handle = func(m *driver.Received) error {
 		got <- *m
 		if string(m.Body) == "fail" && m.Attempt == 0 {
@@ -131,7 +135,8 @@ func (r rig) mustSend(send func(driver.Message) driver.Result, all ...driver.Mes
 func receive(got <-chan driver.Received, n int) (all []driver.Received, bodies []string) {
 	for range n {
 		m := <-got
-		all, bodies = append(all, m), append(bodies, string(m.Body))
+		all = append(all, m)
+		bodies = append(bodies, string(m.Body))
 	}
 	return all, bodies
 }

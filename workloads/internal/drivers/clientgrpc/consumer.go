@@ -44,7 +44,8 @@ func (d *Driver) ConnectionsPerClient(servers int) int { return servers }
 // NewConsumer starts a client, which joins the group.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
 	c := &consumer{session: d.newSession(), cfg: cfg, ready: make(chan struct{})}
-	c.markReady, c.onReceive = sync.OnceFunc(func() { close(c.ready) }), c.watchReceive
+	c.markReady = sync.OnceFunc(func() { close(c.ready) })
+	c.onReceive = c.watchReceive
 	filter := client.NewFilterExpression(cmp.Or(cfg.Tags, "*"))
 	if cfg.SQL != "" {
 		filter = client.NewFilterExpressionWithType(cfg.SQL, client.SQL92)
@@ -105,7 +106,8 @@ func (c *consumer) startSimple(ctx context.Context, filters map[string]*client.F
 // receive is an application's loop around a simple consumer. A message that fails is delivered again when its
 // invisible time is over. The session reports all errors.
 func (c *consumer) receive(simple client.SimpleConsumer) {
-	batch, invisible := int32(cmp.Or(c.cfg.PullBatch, defaultBatch)), cmp.Or(c.cfg.Invisible, driver.DefaultInvisible)
+	batch := int32(cmp.Or(c.cfg.PullBatch, defaultBatch))
+	invisible := cmp.Or(c.cfg.Invisible, driver.DefaultInvisible)
 	for c.stopping.Err() == nil {
 		messages, err := simple.Receive(context.Background(), batch, invisible)
 		if status, _ := client.AsErrRpcStatus(err); err != nil && (status == nil || status.Code != int32(v2.Code_MESSAGE_NOT_FOUND)) {

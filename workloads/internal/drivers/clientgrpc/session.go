@@ -121,7 +121,8 @@ func (s *session) observeCall(ctx context.Context, method string, reply response
 		return send.attempt(reply, call)
 	}
 	err := call()
-	op, failure := ops[method], grpcapi.Err(reply, err)
+	op := ops[method]
+	failure := grpcapi.Err(reply, err)
 	if failure == nil || op == "" {
 		return err
 	}
@@ -145,7 +146,8 @@ func (s *session) observeStream(
 		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
-		forget, ended := context.AfterFunc(s.stopping, cancel), s.onReceive()
+		forget := context.AfterFunc(s.stopping, cancel)
+		ended := s.onReceive()
 		o.ended = func(failed bool) {
 			ended(failed)
 			forget()

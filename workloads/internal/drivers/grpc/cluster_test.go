@@ -32,7 +32,8 @@ func startCluster(t *testing.T) (*refbroker.Cluster, *Driver) {
 	}
 	for _, name := range []string{"plain", "ordered"} {
 		g := protocol.NewSubscriptionGroupConfig(name)
-		g.ConsumeMessageOrderly, g.RetryMaxTimes = name == "ordered", 1
+		g.ConsumeMessageOrderly = name == "ordered"
+		g.RetryMaxTimes = 1
 		err = errors.Join(err, c.CreateGroup(t.Context(), g))
 	}
 	if err != nil {
@@ -116,7 +117,8 @@ func TestRecoversFromProxyRestart(t *testing.T) {
 		default:
 		}
 	})
-	await, send := consume(t, d, driver.ConsumerConfig{Group: "plain", Topic: "NORMAL"}), newSender(t, d, "NORMAL")
+	await := consume(t, d, driver.ConsumerConfig{Group: "plain", Topic: "NORMAL"})
+	send := newSender(t, d, "NORMAL")
 	if err := c.Kill(c.Proxy()); err != nil {
 		t.Fatal(err)
 	}

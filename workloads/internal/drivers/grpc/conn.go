@@ -97,7 +97,8 @@ func newConn(timeout time.Duration, cancel context.CancelCauseFunc) *conn {
 		timeout: timeout, cancel: cancel, ready: make(chan struct{}), wake: make(chan struct{}, 1), open: map[uint32]*stream{}, nextID: 1,
 		window: initialWindow, streamWindow: initialWindow, retryAt: time.Now().Add(redialDelay), out: []byte(http2.ClientPreface),
 	}
-	c.encoder, c.decoder = hpack.NewEncoder(&c.block), hpack.NewDecoder(4096, c.onField)
+	c.encoder = hpack.NewEncoder(&c.block)
+	c.decoder = hpack.NewDecoder(4096, c.onField)
 	c.decoder.SetMaxStringLength(1 << 20)
 	c.sweeper = time.AfterFunc(math.MaxInt64, c.sweep)
 	settings := []byte{0, byte(http2.SettingEnablePush), 0, 0, 0, 0, 0, byte(http2.SettingInitialWindowSize)}
@@ -162,7 +163,11 @@ func (c *conn) write(ctx context.Context, nc net.Conn) error {
 // caller has to dial again.
 func (c *conn) start(s *stream) bool {
 	now := time.Now()
-	s.id, s.sent, s.credit, s.deadline, s.response = 0, 0, 0, now.Add(c.timeout), s.response[:0]
+	s.id = 0
+	s.sent = 0
+	s.credit = 0
+	s.deadline = now.Add(c.timeout)
+	s.response = s.response[:0]
 	binary.BigEndian.PutUint32(s.request[1:], uint32(len(s.request)-messagePrefix))
 	c.mu.Lock()
 	if err := c.refusal; err != nil {
@@ -191,7 +196,8 @@ func (c *conn) unlock() {
 	finished := append(few[:0], c.finished...)
 	c.finished = c.finished[:0]
 	if c.abandoned {
-		c.waiting, c.abandoned = slices.DeleteFunc(c.waiting, func(s *stream) bool { return s.sent < 0 }), false
+		c.waiting = slices.DeleteFunc(c.waiting, func(s *stream) bool { return s.sent < 0 })
+		c.abandoned = false
 	}
 	c.pump()
 	if len(c.out) > 0 {
@@ -255,7 +261,9 @@ func (c *conn) writeData(s *stream) bool {
 			flags = http2.FlagDataEndStream
 		}
 		c.frame(http2.FrameData, flags, s.id, s.request[s.sent:s.sent+n])
-		s.sent, s.credit, c.window = s.sent+n, s.credit-n, c.window-n
+		s.sent = s.sent + n
+		s.credit = s.credit - n
+		c.window = c.window - n
 	}
 	return true
 }
@@ -275,7 +283,8 @@ func (c *conn) finish(s *stream, err error) {
 	delete(c.open, s.id)
 	s.err = err
 	if s.sent < len(s.request) {
-		s.sent, c.abandoned = -1, true
+		s.sent = -1
+		c.abandoned = true
 		if err != nil {
 			s.err = i18n.Errorf("%w: %w", grpcapi.ErrUnsent, err)
 		}
@@ -346,7 +355,9 @@ func (c *conn) readFrame(r *bufio.Reader) error {
 	if err != nil {
 		return err
 	}
-	size, kind, flags := int(binary.BigEndian.Uint32(b)>>8), http2.FrameType(b[3]), http2.Flags(b[4])
+	size := int(binary.BigEndian.Uint32(b) >> 8)
+	kind := http2.FrameType(b[3])
+	flags := http2.Flags(b[4])
 	if size > maxFrameSize || size < minPayload[kind] {
 		return errProtocol
 	}
@@ -429,7 +440,9 @@ func (c *conn) onSettings(b []byte) {
 
 // onResponse handles a part of a response: headers, a message, and trailers with the status.
 func (c *conn) onResponse(kind http2.FrameType, flags http2.Flags, id uint32, b []byte) error {
-	size, from, to := len(b), 0, len(b)
+	size := len(b)
+	from := 0
+	to := len(b)
 	if kind != http2.FrameContinuation && flags.Has(http2.FlagDataPadded) && size > 0 {
 		from, to = 1, size-int(b[0])
 	}

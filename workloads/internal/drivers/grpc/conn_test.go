@@ -34,7 +34,8 @@ var testHeaders = []hpack.HeaderField{{Name: ":method", Value: "POST"}, {Name: "
 
 func newPeer(t *testing.T, settings ...http2.Setting) *peer {
 	p := &peer{t: t}
-	p.Framer, p.c = http2.NewFramer(&p.in, nil), newConn(time.Second, func(error) { p.closed = true })
+	p.Framer = http2.NewFramer(&p.in, nil)
+	p.c = newConn(time.Second, func(error) { p.closed = true })
 	t.Cleanup(func() { p.c.fail(io.EOF) })
 	p.c.out = nil
 	p.WriteSettings(settings...)
@@ -84,7 +85,8 @@ func (p *peer) expect(want ...string) {
 	if !slices.Equal(got, want) {
 		p.t.Fatalf("got  %q\nwant %q", got, want)
 	}
-	p.c.out, p.results = nil, nil
+	p.c.out = nil
+	p.results = nil
 }
 
 func trailers(code string) []byte {
@@ -204,7 +206,8 @@ func TestSendDoesNotAllocate(t *testing.T) {
 			acked++
 		}
 	}}}
-	server, l := newPeer(t), new(link)
+	server := newPeer(t)
+	l := new(link)
 	server.c.timeout = time.Hour
 	l.conn.Store(server.c)
 	l.headers.Store(&callHeaders{send: testHeaders})

@@ -74,7 +74,8 @@ type job struct {
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
 	c := &consumer{cfg: cfg, work: make(chan job), ready: make(chan struct{}), pollers: map[pollerKey]*poller{}}
 	c.client = client{Client: d.Consumer(&cfg), d: d, onRoutes: c.setRoutes, onCommand: func(*grpcapi.Session, *v2.TelemetryCommand) {}}
-	c.setReady, c.drainOnce = sync.OnceFunc(func() { close(c.ready) }), sync.OnceFunc(c.drain)
+	c.setReady = sync.OnceFunc(func() { close(c.ready) })
+	c.drainOnce = sync.OnceFunc(c.drain)
 	c.open, c.stop = context.WithCancel(context.Background())
 	c.polling, c.stopPolls = context.WithCancel(context.Background())
 	for range max(1, cfg.Threads) {
@@ -121,7 +122,8 @@ func (c *consumer) drain() {
 func (c *consumer) setRoutes(routes [][]queue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	current, names := map[*poller]*queue{}, c.cfg.Topics()
+	current := map[*poller]*queue{}
+	names := c.cfg.Topics()
 	for topic, queues := range routes {
 		for i, q := range queues {
 			key := pollerKey{topic, q.Broker.Name}
@@ -142,7 +144,8 @@ func (c *consumer) setRoutes(routes [][]queue) {
 }
 
 func (p *poller) receive() {
-	c, attemptID := p.c, rand.Text()
+	c := p.c
+	attemptID := rand.Text()
 	for accepted := false; c.open.Err() == nil; {
 		q := p.queue.Load()
 		if q == nil {
@@ -164,7 +167,8 @@ func (p *poller) receive() {
 			driver.Sleep(c.open, retryDelay)
 			continue
 		}
-		accepted, attemptID = true, rand.Text()
+		accepted = true
+		attemptID = rand.Text()
 		c.setReady()
 		p.dispatch(q, messages)
 	}
@@ -172,7 +176,8 @@ func (p *poller) receive() {
 
 // dispatch passes messages to the workers. The broker hands out no more of an ordered queue until these are acknowledged.
 func (p *poller) dispatch(q *queue, messages []*v2.Message) {
-	now, ordered := time.Now(), q.session.Settings.GetSubscription().GetFifo()
+	now := time.Now()
+	ordered := q.session.Settings.GetSubscription().GetFifo()
 	queueOf := func(m *v2.Message) int32 { return m.GetSystemProperties().GetQueueId() }
 	if ordered {
 		slices.SortStableFunc(messages, func(a, b *v2.Message) int { return cmp.Compare(queueOf(a), queueOf(b)) })
@@ -228,7 +233,9 @@ func (j *job) fill(r *driver.Received, m *v2.Message) {
 // process handles a message, and tells the proxy the result. In an ordered group it retries the message itself, and
 // returns false if the member is closed meanwhile.
 func (j *job) process(r *driver.Received, m *v2.Message) bool {
-	c, s, system := j.p.c, j.from.session, m.GetSystemProperties()
+	c := j.p.c
+	s := j.from.session
+	system := m.GetSystemProperties()
 	for ; ; r.Attempt++ {
 		switch err, policy := c.cfg.Handle(r), s.Settings.GetBackoffPolicy(); {
 		case err == nil:
@@ -248,7 +255,8 @@ func (j *job) process(r *driver.Received, m *v2.Message) bool {
 
 // forwardToDeadLetters moves a message to the dead letter queue, after its last attempt.
 func (j *job) forwardToDeadLetters(m *v2.Message, attempt, maxAttempts int32) {
-	c, system := j.p.c, m.GetSystemProperties()
+	c := j.p.c
+	system := m.GetSystemProperties()
 	j.sendBack(func(q *queue) error {
 		ctx, cancel := c.Context(c.ctx)
 		defer cancel()

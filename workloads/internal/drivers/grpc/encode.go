@@ -17,11 +17,16 @@ import (
 
 // encode sets the call's request to the gRPC message that sends its message.
 func (c *call) encode() {
-	m, b := c.m, append(c.request[:0], make([]byte, messagePrefix)...)
+	m := c.m
+	b := append(c.request[:0], make([]byte, messagePrefix)...)
 	if len(m.Batch) == 0 {
-		body, encoding := m.Body, v2.Encoding_IDENTITY
+		body := m.Body
+		encoding := v2.Encoding_IDENTITY
 		if compressed, ok := rocketmq.Compress(c.compressed[:0], body, c.p.cfg.Compression, c.p.cfg.CompressFrom); ok {
-			c.compressed, body, encoding = compressed, compressed, v2.Encoding_GZIP // clients recognize zlib by its header
+			// clients recognize zlib by its header
+			c.compressed = compressed
+			body = compressed
+			encoding = v2.Encoding_GZIP
 		}
 		b = c.p.appendMessage(b, m, &driver.Item{Tag: m.Tag, Key: m.Key, Body: body, Properties: m.Properties}, encoding)
 	}
@@ -33,7 +38,8 @@ func (c *call) encode() {
 
 // appendMessage appends one of SendMessageRequest.messages.
 func (p *producer) appendMessage(b []byte, m *driver.Message, item *driver.Item, encoding v2.Encoding) []byte {
-	message, topic := len(b), p.Topics[m.TopicIndex]
+	message := len(b)
+	topic := p.Topics[m.TopicIndex]
 	b = nest(appendString(appendString(b, 1, topic.ResourceNamespace), 2, topic.Name), message, 1, 0)
 	for _, property := range item.Properties {
 		b = appendProperty(b, property.Name, property.Value)
@@ -57,11 +63,14 @@ func (p *producer) appendSystemProperties(b []byte, m *driver.Message, item *dri
 	case m.Transaction != driver.TxNone:
 		kind = v2.MessageType_TRANSACTION
 	case m.IsDelayed():
-		kind, b = v2.MessageType_DELAY, appendTime(b, 11, m.DeliveryTime(p.cfg.DelayLevels))
+		kind = v2.MessageType_DELAY
+		b = appendTime(b, 11, m.DeliveryTime(p.cfg.DelayLevels))
 	case m.HasPriority:
-		kind, b = v2.MessageType_PRIORITY, appendNumber(b, 22, int64(m.Priority))
+		kind = v2.MessageType_PRIORITY
+		b = appendNumber(b, 22, int64(m.Priority))
 	case m.Queue >= 0: // the proxy chooses the queue by the message group
-		kind, b = v2.MessageType_FIFO, appendString(b, 17, item.Key)
+		kind = v2.MessageType_FIFO
+		b = appendString(b, 17, item.Key)
 	}
 	return appendNumber(b, 6, int64(kind))
 }

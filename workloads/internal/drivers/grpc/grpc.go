@@ -76,7 +76,8 @@ type queue struct {
 // start registers the client, and keeps it so until close.
 func (c *client) start(ctx context.Context, stagger float64) error {
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.outdated, c.stopped = make(chan struct{}, 1), make(chan struct{})
+	c.outdated = make(chan struct{}, 1)
+	c.stopped = make(chan struct{})
 	c.routes = make([][]*v2.MessageQueue, len(c.Topics))
 	if err := c.update(ctx); err != nil {
 		close(c.stopped)
@@ -116,7 +117,8 @@ func (c *client) update(ctx context.Context) (failure error) {
 		}
 		c.routes[i] = route
 	}
-	sessions, usable := map[string]*grpcapi.Session{}, make([][]queue, len(c.routes))
+	sessions := map[string]*grpcapi.Session{}
+	usable := make([][]queue, len(c.routes))
 	for i, route := range c.routes {
 		for _, q := range route {
 			addr := c.Address(q)
@@ -124,7 +126,8 @@ func (c *client) update(ctx context.Context) (failure error) {
 			if !tried {
 				var err error
 				s, err = c.renewSession(ctx, addr)
-				sessions[addr], failure = s, cmp.Or(failure, err)
+				sessions[addr] = s
+				failure = cmp.Or(failure, err)
 			}
 			if s != nil {
 				usable[i] = append(usable[i], queue{q, addr, s})

@@ -81,7 +81,8 @@ func (p *producer) setRoutes(routes [][]queue) {
 		for _, q := range queues {
 			i := slices.IndexFunc(t.all, func(l *link) bool { return l.addr == q.addr })
 			if i < 0 {
-				i, t.all = len(t.all), append(t.all, &link{addr: q.addr})
+				i = len(t.all)
+				t.all = append(t.all, &link{addr: q.addr})
 				t.all[i].conn.Store(dial(p.ctx, q.addr, p.d.TLS, p.cfg.Timeout))
 				p.settings.Store(q.session.Settings)
 			}
@@ -175,7 +176,8 @@ func (p *producer) callOf(m *driver.Message) *call {
 		c = &call{m: m}
 		c.done, m.Driver = c.complete, c
 	}
-	c.p, c.ending = p, false
+	c.p = p
+	c.ending = false
 	return c
 }
 
@@ -227,7 +229,8 @@ func (c *call) complete(response []byte, err error) {
 
 // finish returns the message, with its call, to the engine.
 func (c *call) finish(err error) {
-	p, r := c.p, grpcapi.ResultOf(err)
+	p := c.p
+	r := grpcapi.ResultOf(err)
 	if c.ending && err != nil && !r.Outcome.Unknown() { // a transaction check decides its fate
 		r.Outcome = driver.Broken
 	}

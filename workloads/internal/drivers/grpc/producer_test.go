@@ -78,7 +78,8 @@ func (f *fakeProxy) Telemetry(s v2.MessagingService_TelemetryServer) error {
 
 func (f *fakeProxy) SendMessage(_ context.Context, r *v2.SendMessageRequest) (*v2.SendMessageResponse, error) {
 	f.calls.Add(1)
-	s, err := statusOK, error(nil)
+	s := statusOK
+	err := error(nil)
 	if f.send != nil {
 		s, err = f.send(r)
 	}
@@ -127,7 +128,10 @@ func TestEncoding(t *testing.T) {
 	if err := d.CheckSend(t.Context(), "", "ns%bare", nil); err != nil {
 		t.Fatal(err)
 	}
-	send, now, body, ids := newSender(t, d, "ns%bare"), time.Unix(1_800_000_000, 5), bytes.Repeat([]byte("x"), 200), map[string]bool{}
+	send := newSender(t, d, "ns%bare")
+	now := time.Unix(1_800_000_000, 5)
+	body := bytes.Repeat([]byte("x"), 200)
+	ids := map[string]bool{}
 	long := strings.Repeat("k", 300)
 	for _, c := range []struct {
 		m    driver.Message
@@ -147,18 +151,23 @@ func TestEncoding(t *testing.T) {
 		{driver.Message{Queue: -1, Batch: []driver.Item{{Tag: "b", Body: body}, {Tag: "b", Body: body}}}, nil,
 			&v2.SystemProperties{MessageType: v2.MessageType_NORMAL, Tag: proto.String("b")}},
 	} {
-		c.m.Called, c.m.Body, c.want.BornTimestamp, c.want.BodyEncoding = now, body, timestamppb.New(now), v2.Encoding_IDENTITY
+		c.m.Called = now
+		c.m.Body = body
+		c.want.BornTimestamp = timestamppb.New(now)
+		c.want.BodyEncoding = v2.Encoding_IDENTITY
 		if r := send(c.m); r != (driver.Result{Queue: -1, Offset: -1}) {
 			t.Fatalf("%+v", r)
 		}
-		got, want := <-requests, new(v2.SendMessageRequest)
+		got := <-requests
+		want := new(v2.SendMessageRequest)
 		for range c.m.Messages() {
 			want.Messages = append(want.Messages, &v2.Message{
 				Topic: &v2.Resource{ResourceNamespace: "ns", Name: "bare"}, UserProperties: c.user, SystemProperties: c.want, Body: body,
 			})
 		}
 		for _, m := range got.Messages {
-			ids[m.SystemProperties.MessageId], m.SystemProperties.MessageId = true, ""
+			ids[m.SystemProperties.MessageId] = true
+			m.SystemProperties.MessageId = ""
 		}
 		if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 			t.Error(diff)
@@ -245,9 +254,11 @@ func TestLargeMessagesOverTLS(t *testing.T) {
 
 func TestSeveralEndpoints(t *testing.T) {
 	t.Parallel()
-	a, b := startFake(t, nil), startFake(t, nil)
+	a := startFake(t, nil)
+	b := startFake(t, nil)
 	d := newDriver(t, driver.Options{Addresses: []string{a.addr, b.addr}})
-	first, second := newSender(t, d, "t"), newSender(t, d, "t")
+	first := newSender(t, d, "t")
+	second := newSender(t, d, "t")
 	first(driver.Message{Queue: -1})
 	second(driver.Message{Queue: -1})
 	if a.calls.Load() != 1 || b.calls.Load() != 1 {

@@ -53,9 +53,12 @@ func (p *Proxies) Producer(topics ...string) *Client {
 // push consumer.
 func (p *Proxies) Consumer(cfg *driver.ConsumerConfig) *Client {
 	c := p.Producer(cfg.Topics()...)
-	c.id, c.Group, c.kind = c.id+"@"+cfg.Instance, p.Resource(cfg.Group), v2.ClientType_PUSH_CONSUMER
+	c.id = c.id + "@" + cfg.Instance
+	c.Group = p.Resource(cfg.Group)
+	c.kind = v2.ClientType_PUSH_CONSUMER
 	if cfg.Mode == driver.Pop || cfg.Mode == driver.Pull {
-		c.kind, c.invisible = v2.ClientType_SIMPLE_CONSUMER, durationpb.New(cmp.Or(cfg.Invisible, driver.DefaultInvisible))
+		c.kind = v2.ClientType_SIMPLE_CONSUMER
+		c.invisible = durationpb.New(cmp.Or(cfg.Invisible, driver.DefaultInvisible))
 	}
 	c.filter = &v2.FilterExpression{Type: v2.FilterType_TAG, Expression: cmp.Or(cfg.Tags, "*")}
 	if cfg.SQL != "" {

@@ -140,7 +140,8 @@ func (p *Proxies) UsesBareNames() bool { return p.bareNames.Load() }
 // TopicOf returns the topic of a received message as requests have to name it. Apache's proxies split the namespace
 // off its name, and ignore the namespace in an acknowledgement or at the end of a transaction.
 func (p *Proxies) TopicOf(received *v2.Resource) *v2.Resource {
-	name, space := received.GetName(), received.GetResourceNamespace()
+	name := received.GetName()
+	space := received.GetResourceNamespace()
 	if space != "" && !strings.HasPrefix(name, space+"%") {
 		name = space + "%" + name
 	}

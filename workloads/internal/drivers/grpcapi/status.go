@@ -68,7 +68,9 @@ func ResultOf(err error) driver.Result {
 		return r
 	}
 	e := clientError("", err)
-	r.Outcome, r.Code, r.Remark = driver.Broken, e.Code, e.Text
+	r.Outcome = driver.Broken
+	r.Code = e.Code
+	r.Remark = e.Text
 	switch code := v2.Code(e.Code); {
 	case errors.Is(err, ErrUnsent):
 		r.Outcome = driver.Unsent

@@ -161,7 +161,8 @@ func (a *Admin) Rewind(ctx context.Context, group, topic string, to driver.Place
 	if err != nil {
 		return nil, err
 	}
-	set, commits := map[driver.Queue]int64{}, kadm.Offsets{}
+	set := map[driver.Queue]int64{}
+	commits := kadm.Offsets{}
 	for q, p := range positions {
 		if listed, found := byTime.Lookup(topic, q.ID); found {
 			set[q] = listed.Offset
@@ -220,10 +221,12 @@ func (a *Admin) Messages(ctx context.Context, topic string, f func(*driver.Recei
 
 // read calls f for the messages from Min up to Max of each queue.
 func (a *Admin) read(ctx context.Context, topic string, ranges map[driver.Queue]driver.Position, f func(*driver.Received)) error {
-	starts, ends := map[int32]kgo.Offset{}, map[int32]int64{}
+	starts := map[int32]kgo.Offset{}
+	ends := map[int32]int64{}
 	for q, p := range ranges {
 		if p.Min < p.Max {
-			starts[q.ID], ends[q.ID] = kgo.NewOffset().At(p.Min), p.Max
+			starts[q.ID] = kgo.NewOffset().At(p.Min)
+			ends[q.ID] = p.Max
 		}
 	}
 	client, err := a.newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: starts}), kgo.FetchMaxWait(backoff))

@@ -52,7 +52,8 @@ func BenchmarkAgainstProducerPerformance(b *testing.B) {
 		if steady == nil {
 			b.Fatal(out)
 		}
-		tool, own := must(strconv.ParseFloat(steady[1], 64))(b), driverRate(b, options)
+		tool := must(strconv.ParseFloat(steady[1], 64))(b)
+		own := driverRate(b, options)
 		b.Logf("ProducerPerformance %.0f/s, driver %.0f/s", tool, own)
 		theirs, ours = theirs+tool, ours+own
 	}
@@ -64,7 +65,8 @@ func BenchmarkAgainstProducerPerformance(b *testing.B) {
 
 // driverRate returns the messages per second that one producer gets acknowledged.
 func driverRate(b *testing.B, options driver.Options) float64 {
-	free, body := make(chan *driver.Message, benchInFlight), make([]byte, benchSize)
+	free := make(chan *driver.Message, benchInFlight)
+	body := make([]byte, benchSize)
 	for range benchInFlight {
 		free <- &driver.Message{Topic: benchTopic, Queue: -1, Body: body}
 	}

@@ -71,7 +71,8 @@ func TestRefusalWithRequestsInFlight(t *testing.T) {
 	if n := p.client.OptValue(kgo.MaxProduceRequestsInflightPerBroker); n != 5 {
 		t.Errorf("%v requests may be in flight, and 5 in Java's client", n)
 	}
-	before, after := time.Now(), time.Now().Add(time.Hour)
+	before := time.Now()
+	after := time.Now().Add(time.Hour)
 	for i, step := range []struct {
 		began time.Time
 		err   error

@@ -54,7 +54,8 @@ type pipeline struct {
 // recordRefusal records that s failed with a refusal, and reports whether s is certainly not stored.
 func (l *pipeline) recordRefusal(s *send) bool {
 	if l.open {
-		l.open, l.closedAt = false, time.Now()
+		l.open = false
+		l.closedAt = time.Now()
 		return len(s.records) == 1 // the oldest record was in the refused request
 	}
 	return s.began.After(l.closedAt)
@@ -138,11 +139,13 @@ func (p *producer) Send(m *driver.Message) {
 	s, _ := m.Driver.(*send)
 	if s == nil {
 		s = new(send)
-		m.Driver, s.promise = s, s.complete
+		m.Driver = s
+		s.promise = s.complete
 	}
 	*s = send{p: p, m: m, promise: s.promise, records: s.records[:0], headers: s.headers[:0], text: s.text[:0],
 		began: time.Now(), writes: p.writes.Load()}
-	topic, queue := &p.topics[m.TopicIndex], uint32(m.Queue)
+	topic := &p.topics[m.TopicIndex]
+	queue := uint32(m.Queue)
 	if m.Queue < 0 {
 		queue = topic.next.Add(1) - 1
 	}
@@ -192,9 +195,11 @@ func (s *send) bytes(text string) []byte {
 func (s *send) complete(last *kgo.Record, err error) {
 	line := &s.p.topics[s.m.TopicIndex].pipelines[last.Partition]
 	if err == nil {
-		s.stored, line.open = s.stored+1, true
+		s.stored = s.stored + 1
+		line.open = true
 	} else {
-		s.failed, s.err = s.failed+1, cmp.Or(s.err, err)
+		s.failed = s.failed + 1
+		s.err = cmp.Or(s.err, err)
 	}
 	if s.stored+s.failed < len(s.records) {
 		return

@@ -70,7 +70,8 @@ func (l *Link[C]) Open(ctx context.Context) error {
 		return err
 	}
 	ctx, l.stop = context.WithCancel(context.WithoutCancel(ctx))
-	l.ready, l.done = make(chan struct{}), make(chan error, 1)
+	l.ready = make(chan struct{})
+	l.done = make(chan error, 1)
 	close(l.ready)
 	go func() {
 		defer close(l.done)

@@ -48,7 +48,8 @@ func (s *fakeSender) Serve(ctx context.Context) error {
 func TestProducer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		results, senders := make(chan driver.Result, 10), make(chan *fakeSender, 10)
+		results := make(chan driver.Result, 10)
+		senders := make(chan *fakeSender, 10)
 		cfg := driver.ProducerConfig{MaxInFlight: 4, Timeout: 3 * time.Second, Done: func(_ *driver.Message, r driver.Result) { results <- r }}
 		p, err := NewProducer(t.Context(), cfg, []string{"a", "down", "b"}, func(_ context.Context, address string) (Sender, error) {
 			if address == "down" {

@@ -98,7 +98,8 @@ func (p *Producer) Send(m *driver.Message) {
 
 // write empties the queue. Sends share a context, and with it a timer, if their deadlines are within 0.1% of the timeout.
 func (p *Producer) write(producer context.Context) {
-	ctx, waiters := producer, map[route]chan written{}
+	ctx := producer
+	waiters := map[route]chan written{}
 	for s := range p.queue {
 		if expires, _ := ctx.Deadline(); s.deadline.After(expires) {
 			shared, cancel := context.WithDeadline(producer, s.deadline.Add(p.cfg.Timeout/1000))

@@ -53,7 +53,8 @@ func (Protocol) Explain(code int32, kind string) (out driver.Explanation, ok boo
 	for i := range explanations {
 		if e := &explanations[i]; e.code == code && (e.kind == kind || e.kind == "") {
 			id := strings.TrimSpace(fmt.Sprint(code, " ", e.kind))
-			out, ok = driver.Explanation{ID: id, Meaning: e.meaning, Setting: e.setting, Help: e.help}, true
+			out = driver.Explanation{ID: id, Meaning: e.meaning, Setting: e.setting, Help: e.help}
+			ok = true
 			if e.kind == kind {
 				break
 			}

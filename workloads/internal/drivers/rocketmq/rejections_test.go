@@ -90,7 +90,8 @@ func TestRefbrokerRejections(t *testing.T) {
 			if !ok || len(ret.Results) != 2 {
 				return true
 			}
-			code, text := responseCode(codes, ret.Results[0]), literals(ret.Results[1])
+			code := responseCode(codes, ret.Results[0])
+			text := literals(ret.Results[1])
 			if code <= 0 || text == "" { // success, or the text of an error
 				return true
 			}

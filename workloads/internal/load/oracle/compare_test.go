@@ -88,7 +88,8 @@ func (n node) flag(name string) bool { return n.values[name] == true }
 
 // require applies a rule to a value, and records a difference unless it holds.
 func (n node) require(name string, holds bool, want any) {
-	n.checked[n.path+name], n.rules[n.field+name] = true, true
+	n.checked[n.path+name] = true
+	n.rules[n.field+name] = true
 	if !holds {
 		n.differences = append(n.differences, fmt.Sprintf("%s%s is %.200s, want %v", n.path, name, fmt.Sprint(n.values[name]), want))
 	}

@@ -94,7 +94,9 @@ func (a admin) Rewind(_ context.Context, group, topic string, to driver.Place, _
 	if !some(a.log.rewinds, isThis) {
 		a.log.rewinds = append(a.log.rewinds, &rewind{group: group, at: now(), offsets: map[place]int{}})
 	}
-	s, logged, set := a.subscriber(group), where(a.log.rewinds, isThis)[0], map[driver.Queue]int64{}
+	s := a.subscriber(group)
+	logged := where(a.log.rewinds, isThis)[0]
+	set := map[driver.Queue]int64{}
 	for _, q := range a.queues[topic] {
 		offset := len(q.entries)
 		if !to.At.IsZero() {
@@ -108,7 +110,8 @@ func (a admin) Rewind(_ context.Context, group, topic string, to driver.Place, _
 			logged.exact++
 		}
 		s.reset(q, offset)
-		logged.offsets[q.place], set[q.id()] = offset, int64(offset)
+		logged.offsets[q.place] = offset
+		set[q.id()] = int64(offset)
 	}
 	slices.SortStableFunc(s.pending, func(a, b *transfer) int { return strings.Compare(a.queue.topic, b.queue.topic) }) // the calls are concurrent
 	return set, nil
@@ -118,7 +121,8 @@ func (a admin) Rewind(_ context.Context, group, topic string, to driver.Place, _
 func (s *subscriber) reset(q *queue, offset int) {
 	for _, e := range q.entries[min(s.committed(q), offset):offset] {
 		c := claim{s.name, e.message}
-		s.log.skips[c], s.log.passedOver[s.name][q.at(e.offset)] = append(s.log.skips[c], span{now(), never}), true
+		s.log.skips[c] = append(s.log.skips[c], span{now(), never})
+		s.log.passedOver[s.name][q.at(e.offset)] = true
 	}
 	s.pending = slices.DeleteFunc(s.pending, func(t *transfer) bool { return t.queue == q && t.attempt == 0 })
 	handed := slices.Clone(s.active)
@@ -130,7 +134,8 @@ func (s *subscriber) reset(q *queue, offset int) {
 	}
 	s.fetched[q] = len(q.entries)
 	for _, e := range q.entries[offset:] {
-		c, omitted := claim{s.name, e.message}, s.has("not replayed", e.id)
+		c := claim{s.name, e.message}
+		omitted := s.has("not replayed", e.id)
 		delete(s.log.passedOver[s.name], q.at(e.offset))
 		for i, skip := range s.log.skips[c] {
 			s.log.skips[c][i].to = min(skip.to, now())
@@ -278,7 +283,8 @@ func (a admin) Fault(_ context.Context, f faults.Fault) (load.Effect, error) {
 		select {
 		case <-time.After(logged.to - now()):
 		case <-ctx.Done():
-			logged.to, logged.failed = now(), true
+			logged.to = now()
+			logged.failed = true
 		}
 		return ctx.Err()
 	}}, nil

@@ -66,7 +66,8 @@ func (*member) Ready() <-chan struct{} {
 // Close leaves the group. During the load, the member fails to commit its last message.
 func (m *member) Close(context.Context) error {
 	unlock := m.lock()
-	m.members, m.logged.to = slices.DeleteFunc(m.members, func(o *member) bool { return o == m }), now()
+	m.members = slices.DeleteFunc(m.members, func(o *member) bool { return o == m })
+	m.logged.to = now()
 	unlock()
 	m.running.Wait()
 	defer m.lock()()
@@ -114,7 +115,8 @@ func (s *subscriber) fetch(e *entry) {
 	t.fetch = driver.Fetch{Previous: int64(next - 1), Gap: int64(e.offset - next)}
 	s.fetched[e.queue] = e.offset + 1
 	if s.group.mode == "pop" && s.has("unseen", e.id) { // the response to a pop is lost
-		t.attempt, wait = 1, invisibleTime
+		t.attempt = 1
+		wait = invisibleTime
 	} else if s.has("reordered", e.id) {
 		wait += 300 * ms
 	}
@@ -155,13 +157,15 @@ func (s *subscriber) dispatch() {
 		if !isFree(m) || some(s.active, blocks) || s.remaining(t.queue.broker, "freeze", "kill", "withhold") > 0 {
 			continue
 		}
-		s.pending, s.active = slices.Delete(s.pending, i, i+1), append(s.active, t)
+		s.pending = slices.Delete(s.pending, i, i+1)
+		s.active = append(s.active, t)
 		i--
 		m.busy++
 		hasFreeMember = some(s.members, isFree)
 		s.dispatched++
 		// The handlers of a paused group return at the same time, so their commits must differ in length.
-		handOver, commit := s.reserve(s.vary(100*us, s.name, t.id)), 50*us+time.Duration(s.dispatched%500*101)
+		handOver := s.reserve(s.vary(100*us, s.name, t.id))
+		commit := 50*us + time.Duration(s.dispatched%500*101)
 		m.running.Go(func() { m.deliver(t, handOver, commit) })
 	}
 }
@@ -186,7 +190,9 @@ func (m *member) deliver(t *transfer, handOver, commit time.Duration) {
 	}
 	r.Attempt = t.attempt
 	if t.attempt > 0 && m.group.mode != "orderly" { // an orderly consumer retries in place
-		r.Retry, r.Queue, r.Offset = true, 0, int64(m.retries)
+		r.Retry = true
+		r.Queue = 0
+		r.Offset = int64(m.retries)
 		m.retries++
 	}
 	d := &delivery{
@@ -195,7 +201,9 @@ func (m *member) deliver(t *transfer, handOver, commit time.Duration) {
 	}
 	if m.target.reportsFetches && m.group.mode != "pop" && t.attempt == 0 {
 		r.Fetch = t.fetch
-		r.Fetch.Known, d.gap, d.backward = true, int(t.fetch.Gap), r.Offset <= t.fetch.Previous
+		r.Fetch.Known = true
+		d.gap = int(t.fetch.Gap)
+		d.backward = r.Offset <= t.fetch.Previous
 	}
 	if d.corrupt {
 		r.Body = bytes.Clone(r.Body)
@@ -223,7 +231,8 @@ func (m *member) settle(t *transfer, d *delivery) {
 	}
 	switch {
 	case d.failed && t.attempt >= m.cfg.MaxReconsume:
-		m.deadLetters, m.log.fates[d.claim] = append(m.deadLetters, t.entry), "dead"
+		m.deadLetters = append(m.deadLetters, t.entry)
+		m.log.fates[d.claim] = "dead"
 	case d.failed && m.has("not retried", t.id):
 		m.log.fates[d.claim] = "destroyed"
 	case d.failed:

@@ -15,11 +15,13 @@ func (m *model) startOthers() {
 	for _, topic := range slices.Sorted(maps.Keys(m.queues)) {
 		queues = append(queues, m.queues[topic]...)
 	}
-	group, sent := &producerGroup{topic: m.topics[0].name}, map[int]int{}
+	group := &producerGroup{topic: m.topics[0].name}
+	sent := map[int]int{}
 	storeNext := func() {
 		id := uint64(len(m.log.messages))
 		logged := &message{group: group, producer: int(id % 3), tag: []string{"red", "blue"}[id%2], bytes: 60 + int(id%7), intended: now()}
-		logged.sequence, logged.anonymous = sent[logged.producer], logged.producer < m.others.anonymous
+		logged.sequence = sent[logged.producer]
+		logged.anonymous = logged.producer < m.others.anonymous
 		sent[logged.producer]++
 		c := &content{message: logged, id: id, tag: logged.tag, body: make([]byte, logged.bytes)}
 		if !logged.anonymous { // the last two producers belong to different runs

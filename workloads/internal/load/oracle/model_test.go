@@ -277,7 +277,8 @@ type send struct {
 
 func (p *producer) Send(m *driver.Message) {
 	defer p.lock()()
-	queues, turn := p.queues[m.Topic], int(m.Sequence)/p.group.batch/max(1, p.cfg.TopicCount)+m.Producer
+	queues := p.queues[m.Topic]
+	turn := int(m.Sequence)/p.group.batch/max(1, p.cfg.TopicCount) + m.Producer
 	if m.Queue >= 0 {
 		turn = int(m.Queue)
 	} else if routed := where(queues, func(q *queue) bool { return p.isRouted(q.broker) }); routed != nil {
@@ -511,7 +512,10 @@ func (p *producer) report(s *send, r driver.Result) {
 	for i, c := range s.contents {
 		m := c.message
 		m.triedQueue = int(r.Queue)
-		m.done, m.outcome, m.code, m.broker = now(), outcomeNames[r.Outcome], int(r.Code), r.Broker
+		m.done = now()
+		m.outcome = outcomeNames[r.Outcome]
+		m.code = int(r.Code)
+		m.broker = r.Broker
 		if r.Offset >= 0 {
 			m.ackedAt = &place{s.queue.topic, r.Broker, int(r.Queue), int(r.Offset) + i}
 		}

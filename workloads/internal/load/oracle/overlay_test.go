@@ -56,7 +56,8 @@ func TestDefectsApply(t *testing.T) {
 
 // buildWithDefects returns the path of this package's tests, built with the overlay.
 func buildWithDefects(t *testing.T) string {
-	dir, replace := t.TempDir(), map[string]string{}
+	dir := t.TempDir()
+	replace := map[string]string{}
 	write := func(name, content string) string {
 		name = filepath.Join(dir, strings.ReplaceAll(name, "/", "-"))
 		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
@@ -83,7 +84,8 @@ func TestDefectsAreFound(t *testing.T) {
 	if *wantedDefects == "" {
 		t.Skip("`make oracle-defects` runs it")
 	}
-	program, difference := buildWithDefects(t), regexp.MustCompile(`seed (\d+): (.*)`)
+	program := buildWithDefects(t)
+	difference := regexp.MustCompile(`seed (\d+): (.*)`)
 	run := func(defect, from string, seeds uint64) ([]byte, error) {
 		cmd := exec.CommandContext(t.Context(), program, "-test.run=^TestSeeds$", "-test.failfast", "-test.cpu=1", "-from", from, "-seeds", fmt.Sprint(seeds))
 		cmd.Env = append(os.Environ(), defectVariable+"="+defect)

@@ -65,7 +65,8 @@ func checkProperties(s *scenario, log *history, run map[string]any) []string {
 
 // checkMonotonic returns a sentence if a worsening has improved the result.
 func checkMonotonic(worsening string, original, worsened map[string]any) []string {
-	before, after := resultOf(original), resultOf(worsened)
+	before := resultOf(original)
+	after := resultOf(worsened)
 	if slices.Index(resultsFromBestToWorst, after) >= slices.Index(resultsFromBestToWorst, before) {
 		return nil
 	}

@@ -11,7 +11,8 @@ type gauge struct{ starts, ends []time.Duration }
 
 func newGauge(all []span) (g gauge) {
 	for _, s := range all {
-		g.starts, g.ends = append(g.starts, s.from), append(g.ends, max(s.from, s.to))
+		g.starts = append(g.starts, s.from)
+		g.ends = append(g.ends, max(s.from, s.to))
 	}
 	slices.Sort(g.starts)
 	slices.Sort(g.ends)
@@ -49,7 +50,8 @@ func (r *reference) backlog(c *consumerGroup) bounds {
 			}
 			for _, skip := range r.skips[claim{s.owner, s.message}] {
 				if s.isLocated() || shift > 0 {
-					all, from = append(all, span{from - widen, min(skip.from, s.end) + widen}), max(from, skip.to)
+					all = append(all, span{from - widen, min(skip.from, s.end) + widen})
+					from = max(from, skip.to)
 				}
 				if s.copies > 1 && shift > 0 { // a client knows only the acknowledged copy, and a rewind may skip only that one
 					from = never
@@ -114,21 +116,25 @@ func (r *reference) boundCatchUp(c *consumerGroup, p progress, phase span) (out 
 	var passedFor, overdueFor time.Duration
 	for at := phase.from; at < phase.to && !out.mustEnd; at += ms {
 		step := span{at, min(at+ms, phase.to)}
-		mayBeRecent, mustBeRecent := p.mayHavePassed(step, secondBefore(step)), p.mustHavePassed(step, secondBefore(step))
+		mayBeRecent := p.mayHavePassed(step, secondBefore(step))
+		mustBeRecent := p.mustHavePassed(step, secondBefore(step))
 		if !out.mayEnd && mayBeRecent && p.mayHavePassed(step, start) {
-			out.mayEnd, earliest = true, at
+			out.mayEnd = true
+			earliest = at
 		}
 
 		passedFor = (passedFor + step.to - at) * time.Duration(oneIf(mustBeRecent && p.mustHavePassed(step, start)))
 		if passedFor >= backlogInterval {
-			out.mustEnd, latest = true, step.to
+			out.mustEnd = true
+			latest = step.to
 		}
 
 		overdueFor = (overdueFor + step.to - at) * time.Duration(oneIf(!mayBeRecent))
 		out.mayBehind = out.mayBehind || !mustBeRecent
 		out.mustBehind = out.mustBehind || (!out.mayEnd && overdueFor >= backlogInterval)
 	}
-	out.mayBehind, out.mustBehind = out.mayBehind || !out.mustEnd, out.mustBehind || !out.mayEnd
+	out.mayBehind = out.mayBehind || !out.mustEnd
+	out.mustBehind = out.mustBehind || !out.mayEnd
 
 	// The catch-up ends with the last delivery before that sample, or else with the previous sample.
 	ends := [2]time.Duration{max(phase.from, earliest-backlogInterval), latest}
@@ -159,7 +165,8 @@ func (r *reference) checkCatchUp(phase node, s span, backlogOf func(*consumerGro
 		}
 		slices.Sort(p.firsts)
 
-		low, high = low+p.low.at(s.from), high+p.high.at(s.from)
+		low = low + p.low.at(s.from)
+		high = high + p.high.at(s.from)
 		if p.high.at(s.from) > 0 {
 			may = append(may, r.boundCatchUp(c, p, s))
 		}
@@ -206,7 +213,8 @@ func checkDrainRate(n node, mayBehind, mustBehind []catchUp) {
 	mayCount := where(mayBehind, func(c catchUp) bool { return c.mayEnd || c.consuming[1] > 0 })
 	mustCount := where(mustBehind, func(c catchUp) bool { return c.mustEnd || c.consuming[0] > 0 })
 
-	low, high := math.Inf(1), 0.0
+	low := math.Inf(1)
+	high := 0.0
 	for _, c := range mayCount {
 		low, high = min(low, rate(c.received[0], c.consuming[1])), max(high, rate(c.received[1], c.consuming[0]))
 	}

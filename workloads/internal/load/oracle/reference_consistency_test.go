@@ -5,7 +5,8 @@ import "time"
 var consistencyChecks = []string{"offsetMismatches", "offsetConflicts", "skippedOffsets", "backwardSteps", "disappeared"}
 
 func (r *reference) checkOffsets(n node) {
-	occupant, conflicts := map[place]*message{}, map[place]bool{}
+	occupant := map[place]*message{}
+	conflicts := map[place]bool{}
 	observe := func(p place, m *message) {
 		if occupant[p] != nil && occupant[p] != m {
 			conflicts[p] = true
@@ -88,7 +89,10 @@ func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 	truncated := 0          // skipped offsets that their queue no longer has, which need not count
 	reported, holes := 0, 0 // gaps that members reported, and other offsets that are missing between two deliveries
 	for _, subscriber := range c.subscribers() {
-		passed, seen, lowest, highest := map[place]bool{}, map[place]bool{}, map[place]int{}, map[place]int{}
+		passed := map[place]bool{}
+		seen := map[place]bool{}
+		lowest := map[place]int{}
+		highest := map[place]int{}
 		for _, d := range where(own, func(d receipt) bool { return d.subscriber == subscriber }) {
 			for i := range d.gap {
 				passed[d.place.at(d.offset-1-i)] = true
@@ -106,7 +110,8 @@ func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 		for q := range lowest {
 			for offset := lowest[q]; offset < highest[q]; offset++ {
 				if p := q.at(offset); !seen[p] && !passed[p] && !r.passedOver[c.name][p] {
-					holes, passed[p] = holes+1, true
+					holes = holes + 1
+					passed[p] = true
 				}
 			}
 		}

@@ -61,7 +61,8 @@ func (r *reference) checkConsumerOnly() {
 func (r *reference) checkConsumed(n node, phase int, firsts []receipt) {
 	completed := where(firsts, func(d receipt) bool { return r.actual(phase).has(d.at) })
 	own := where(firsts, func(d receipt) bool { return r.planned[phase].has(min(d.at, r.planned[len(r.planned)-1].to-1)) })
-	bytes, latency := func(d receipt) int { return d.bytes }, distribution{}
+	bytes := func(d receipt) int { return d.bytes }
+	latency := distribution{}
 	for _, d := range where(own, func(d receipt) bool { return !d.anonymous }) {
 		latency.times = append(latency.times, d.at-d.intended)
 	}
@@ -117,7 +118,8 @@ func (r *reference) checkConsumerOnlyLedger(firsts []receipt) {
 	n.equal("duplicated", len(r.receipts)-len(firsts))
 	n.equal("corrupt", count(r.receipts, func(d receipt) bool { return d.corrupt && !d.anonymous }))
 	for _, c := range r.consumers {
-		g, own := n.element("groups", c.name), where(r.receipts, func(d receipt) bool { return d.consumers == c })
+		g := n.element("groups", c.name)
+		own := where(r.receipts, func(d receipt) bool { return d.consumers == c })
 		g.equal("expected", -1)
 		g.equal("unordered", true)
 		g.equal("received", count(own, r.isFirst))
@@ -142,7 +144,8 @@ func (r *reference) checkGaps(n node, c *consumerGroup, own []receipt) {
 		n.equal("gaps", nil)
 		return
 	}
-	lost, low := where(r.messages, func(m *message) bool { return m.copies == 0 && !m.anonymous }), 0
+	lost := where(r.messages, func(m *message) bool { return m.copies == 0 && !m.anonymous })
+	low := 0
 	for _, name := range c.subscribers() {
 		for _, m := range lost {
 			ranges := map[place][2]int{}

@@ -42,7 +42,8 @@ func (r *reference) checkEvents() {
 func (r *reference) collectSkips() {
 	r.skipped = map[claim]bool{}
 	for _, g := range r.consumers {
-		missing, chosen := where(r.claims(g), func(c claim) bool { return r.byClaim[c] == nil }), 0
+		missing := where(r.claims(g), func(c claim) bool { return r.byClaim[c] == nil })
+		chosen := 0
 		for _, c := range missing {
 			r.skipped[c] = (c.isLocated() && r.isSkipped(c) && !r.isProvenGone(c.message)) || r.isDead(c)
 		}
@@ -56,7 +57,8 @@ func (r *reference) collectSkips() {
 				})
 				n := r.run.element("phases", p.name).element("operations", op, strings.Repeat(g.name, oneIf(len(r.consumers) > 1)))
 				for _, c := range candidates[:min(len(candidates), max(0, len(rest)-n.child("latency").count("failed")))] {
-					r.skipped[c], chosen = true, chosen+1
+					r.skipped[c] = true
+					chosen = chosen + 1
 				}
 			}
 		}
@@ -77,7 +79,8 @@ func (r *reference) replays(w *rewind) (expected int, replayed []receipt) {
 		if d.at < w.at && d.offset >= w.offsets[d.place.at(0)] {
 			owed[d.place] = true
 		} else if owed[d.place] && d.at < until {
-			owed[d.place], replayed = false, append(replayed, d)
+			owed[d.place] = false
+			replayed = append(replayed, d)
 		}
 	}
 	return len(owed), replayed
@@ -89,7 +92,8 @@ func (r *reference) checkRewind(event node, e event) {
 	if i < 0 {
 		return
 	}
-	n, w := event.child("rewind"), r.rewinds[i]
+	n := event.child("rewind")
+	w := r.rewinds[i]
 	expected, replayed := r.replays(w)
 	n.equal("queues", len(w.offsets))
 	n.equal("exact", w.exact)
@@ -97,7 +101,8 @@ func (r *reference) checkRewind(event node, e event) {
 	n.equal("replayed", len(replayed))
 	first, last := -1, w.at
 	if replayed != nil {
-		first, last = int((replayed[0].at-e.at)/ms), replayed[len(replayed)-1].at
+		first = int((replayed[0].at - e.at) / ms)
+		last = replayed[len(replayed)-1].at
 	}
 	n.equal("firstMillis", first)
 	latest := last + reportInterval + backlogInterval
@@ -112,7 +117,8 @@ func (r *reference) checkReplays(n node, c *consumerGroup) {
 	earlier, last := 0, 0
 	for _, w := range where(r.rewinds, func(w *rewind) bool { return w.group == c.name }) {
 		expected, replayed := r.replays(w)
-		earlier, last = earlier+last, expected-len(replayed)
+		earlier = earlier + last
+		last = expected - len(replayed)
 	}
 	low, high := r.lossBounds(c, last*oneIf(r.finalLag[c.name] == 0))
 	proven := last - n.within("notReached", last-high, last-low)

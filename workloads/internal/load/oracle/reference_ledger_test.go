@@ -25,7 +25,8 @@ func (r *reference) wasReceived(m *message) bool {
 }
 
 func (r *reference) checkLedger() {
-	n, received := r.run.child("ledger"), where(r.sent, r.wasReceived)
+	n := r.run.child("ledger")
+	received := where(r.sent, r.wasReceived)
 	n.equal("sent", len(r.sent))
 	n.equal("acked", count(r.sent, r.isAcked))
 	n.equal("failed", count(r.sent, r.isFailed))
@@ -41,7 +42,8 @@ func (r *reference) checkLedger() {
 	n.equal("foreign", count(r.receipts, func(d receipt) bool { return d.message == nil }))
 	n.equal("early", count(r.receipts, func(d receipt) bool { return r.isFirst(d) && d.at < d.due && r.knowsDueTimes() }))
 	for _, c := range r.consumers {
-		g, own := n.element("groups", c.name), where(r.receipts, func(d receipt) bool { return d.consumers == c })
+		g := n.element("groups", c.name)
+		own := where(r.receipts, func(d receipt) bool { return d.consumers == c })
 		r.checkLosses(g, c, where(own, r.isFirst))
 		r.checkRepeats(g, where(own, func(d receipt) bool { return d.message != nil && !r.isFirst(d) }))
 		r.checkReplays(g, c)
@@ -221,7 +223,9 @@ func (r *reference) causes(d receipt) []string {
 }
 
 func (r *reference) checkRepeats(n node, repeats []receipt) {
-	certain, possible, total := map[string]int{}, map[string]int{}, 0
+	certain := map[string]int{}
+	possible := map[string]int{}
+	total := 0
 	for _, d := range repeats {
 		causes := r.causes(d)
 		certain[causes[0]] += oneIf(len(causes) == 1)
@@ -237,7 +241,8 @@ func (r *reference) checkRepeats(n node, repeats []receipt) {
 
 // checkViolations checks that each example names a message to which that really happened.
 func (r *reference) checkViolations(ledger node) {
-	examples, byGroup := map[string]int{}, map[string][]receipt{}
+	examples := map[string]int{}
+	byGroup := map[string][]receipt{}
 	for _, d := range r.receipts {
 		byGroup[d.consumers.name] = append(byGroup[d.consumers.name], d)
 	}

@@ -78,7 +78,8 @@ func (r *reference) refusals(d *drought) (all []span) {
 // possibleOutage returns the longest outage that a drought can have. It is empty if the broker refused no sends, and the
 // group waited for less than a second while it could consume.
 func (r *reference) possibleOutage(d *drought) span {
-	from, refusals := never, r.refusals(d)
+	from := never
+	refusals := r.refusals(d)
 	if d.waits != nil {
 		from = max(d.from, d.waits[0].from)
 	}
@@ -145,7 +146,8 @@ func (r *reference) checkConsumerOutage(n node, droughts []*drought) {
 	n.require("open", !n.flag("open") || mayBeOpen || r.hasEvent("rewind"), false)
 
 	s := &silence{clients: "consumers", broker: n.text("broker"), start: extent.from - r.start, end: extent.to - r.start}
-	s.open, s.b = n.flag("open"), s.end
+	s.open = n.flag("open")
+	s.b = s.end
 	if n.flag("unrecovered") {
 		s.b = never
 	}

@@ -75,7 +75,8 @@ func medianOfLatest(all []time.Duration) time.Duration {
 
 func (r *reference) silences(broker string, sends []observation) (all []*silence) {
 	own := sends
-	served, ended := append(ticks(own, servedBy(broker)), never), ticks(sends, isAny)
+	served := append(ticks(own, servedBy(broker)), never)
+	ended := ticks(sends, isAny)
 	firstAck := append(ticks(sends, func(o observation) bool { return o.kind == "served" }), never)[0]
 	own = where(own, func(o observation) bool {
 		return o.broker == broker || o.broker == "" && !span{firstAck, served[0]}.has(o.at)
@@ -101,7 +102,8 @@ func (r *reference) silences(broker string, sends []observation) (all []*silence
 			s.spacing = medianOfLatest(distances)
 			s.limit = max(sec, 4*s.spacing, 4*medianOfLatest(waits))
 		}
-		distances, waits = append(distances, max(tick, b-a)), append(waits, b-firstCall[b])
+		distances = append(distances, max(tick, b-a))
+		waits = append(waits, b-firstCall[b])
 		s.resumed, s.failures = firstCall[b], where(own, func(o observation) bool { return o.kind != "served" && span{a, b}.has(o.at) })
 		s.waits = where(own, func(o observation) bool {
 			return o.called < b && o.lastCall >= a && (o.at > a || o.at == a && o.kind != "served")
@@ -204,7 +206,8 @@ func (r *reference) isUnrouted(broker string, tick time.Duration) (unrouted bool
 }
 
 func (r *reference) checkOutages() {
-	sends, limit := r.observeSends(), sec
+	sends := r.observeSends()
+	limit := sec
 	for _, broker := range r.target.brokers {
 		all := r.silences(broker, sends)
 		handoffs := r.handoffs(broker, all, sends)
@@ -229,7 +232,8 @@ func (r *reference) checkOutages() {
 	for _, s := range r.outages {
 		n := r.run.element("outages", s.clients, s.broker, int(s.start/ms))
 		isCause := some(r.events(), func(e event) bool {
-			at, start := r.millis(e.at), int(s.start/ms)
+			at := r.millis(e.at)
+			start := int(s.start / ms)
 			return e.broker != "" && at <= start+200 && at < int(s.end/ms) && start <= at+int(e.length/ms)+5000
 		})
 		n.require("fault", (n.values["fault"] == 0.0) == isCause, isCause)
@@ -263,7 +267,8 @@ func (r *reference) checkOutageTotals(clients string, measured bool, limit time.
 
 	longest, total := 0, 0
 	for _, s := range own {
-		longest, total = max(longest, int((s.end-s.start)/ms)), total+int((s.end-s.start)/ms)
+		longest = max(longest, int((s.end-s.start)/ms))
+		total = total + int((s.end-s.start)/ms)
 	}
 
 	n := r.run.child("outageTotals").child(clients)
@@ -276,7 +281,9 @@ func (r *reference) checkOutageTotals(clients string, measured bool, limit time.
 
 // checkMissing checks that each missing message is charged once, at the latest to the first outage or fault that ended after it.
 func (r *reference) checkMissing() {
-	gone, fault, until := r.gone(), r.run.element("faults", 0), time.Duration(0)
+	gone := r.gone()
+	fault := r.run.element("faults", 0)
+	until := time.Duration(0)
 	r.missing = fault.within("missingCount", 0, len(gone))
 	for _, f := range r.faults {
 		until = min(f.to+faultWatch, r.stop)
@@ -298,7 +305,8 @@ func (r *reference) checkRouteEvents() {
 	for _, broker := range r.target.brokers {
 		last := broker
 		for i := 1; i < len(r.routes); i++ {
-			what, master := "route", r.routes[i].masters[broker]
+			what := "route"
+			master := r.routes[i].masters[broker]
 			if master != "" && master != last {
 				what, last = "master", master
 			}

@@ -24,11 +24,13 @@ func (d distribution) statistic(name string) float64 {
 	var all []float64
 	total := 0.0
 	for _, t := range d.times {
-		all, total = append(all, float64(t/us)), total+float64(t/us)
+		all = append(all, float64(t/us))
+		total = total + float64(t/us)
 	}
 	slices.Sort(all)
 	for range d.failed {
-		all, total = append(all, math.Inf(1)), math.Inf(1)
+		all = append(all, math.Inf(1))
+		total = math.Inf(1)
 	}
 	switch {
 	case len(all) == 0:
@@ -87,7 +89,9 @@ func (s *sample) isFailure() bool {
 func (r *reference) collectSamples() {
 	// add adds a sample to an operation. A special message has its latency in a second operation instead.
 	add := func(s sample, op string, special bool, second string) {
-		s.phase, s.op, s.isTimed = r.phaseOf(s.message), op, !special
+		s.phase = r.phaseOf(s.message)
+		s.op = op
+		s.isTimed = !special
 		r.samples = append(r.samples, new(s))
 		if special {
 			s.op, s.isTimed = second, op == "send" || !s.isOK() || s.end >= s.due && r.knowsDueTimes() // an early message has no latency
@@ -100,7 +104,8 @@ func (r *reference) collectSamples() {
 		case "acked":
 			s.result = "ok"
 		case "":
-			s.via, s.end = "", never
+			s.via = ""
+			s.end = never
 		}
 		add(s, "send", m.group.kind == "request", "reply")
 	}
@@ -191,7 +196,8 @@ func (r *reference) checkPhases() {
 }
 
 func (r *reference) checkOperation(n node, op string, ofBroker bool, phase int, all []*sample) {
-	ofSends, bytes := op == "send" || op == "reply", func(s *sample) int { return s.bytes * oneIf(s.isOK() && (op == "send" || op == "receive")) }
+	ofSends := op == "send" || op == "reply"
+	bytes := func(s *sample) int { return s.bytes * oneIf(s.isOK() && (op == "send" || op == "receive")) }
 	own := where(all, func(s *sample) bool { return s.phase == phase })
 	completed := where(all, func(s *sample) bool { return s.isOK() && r.actual(phase).has(s.end) })
 	planned := count(own, func(s *sample) bool { return s.isPlanned && (ofSends || !ofBroker) })
@@ -207,7 +213,8 @@ func (r *reference) checkOperation(n node, op string, ofBroker bool, phase int, 
 	n.equal("clockSkew", 0)
 	n.equal("oneWay", count(own, func(s *sample) bool { return s.result == "one-way" }))
 	latencies(own, fromIntended).check(n.child("latency"))
-	errors, untilError := map[string]int{}, distribution{}
+	errors := map[string]int{}
+	untilError := distribution{}
 	for _, s := range where(own, func(s *sample) bool { return ofSends && s.isFailure() }) {
 		errors[s.result]++
 		if s.result != "dropped" && op == "send" {
@@ -256,7 +263,8 @@ func (r *reference) checkReplication() {
 	if len(r.slaveLags) == 0 {
 		return
 	}
-	n, lags := r.run.element("replication", "broker-a"), distribution{}
+	n := r.run.element("replication", "broker-a")
+	lags := distribution{}
 	for _, s := range where(r.slaveLags, func(s slaveLag) bool { return r.load().has(s.at) && s.at <= r.stop }) {
 		lags.times = append(lags.times, time.Duration(s.behind)*us)
 	}

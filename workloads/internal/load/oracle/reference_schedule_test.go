@@ -52,7 +52,10 @@ func (r *reference) checkSchedule() {
 		initial := math.Mod(float64(k)*math.Phi, 1) * float64(g.batch)
 		offset := initial
 		for i, p := range r.phases {
-			n, a, from, batch := r.run.element("phases", p.name), p.arrivals[g.name], r.planned[i].from, float64(g.batch)
+			n := r.run.element("phases", p.name)
+			a := p.arrivals[g.name]
+			from := r.planned[i].from
+			batch := float64(g.batch)
 			own := where(r.messages, func(m *message) bool { return m.group == g && r.phaseOf(m) == i })
 			sends := where(own, func(m *message) bool { return m.leadsBatch || g.kind == "linger" })
 			if g.kind == "linger" && !a.closed {
@@ -98,13 +101,17 @@ func (r *reference) checkBatches(n node, g *producerGroup, end time.Duration, ow
 	deadlines := map[int]time.Duration{} // of each producer's previous batch, unless that was full
 	for len(own) > 0 {
 		size := 1 + slices.IndexFunc(append(own[1:len(own):len(own)], &message{leadsBatch: true}), func(m *message) bool { return m.leadsBatch })
-		batch, first, last := own[:size], own[0], own[size-1]
-		bytes, due := sum(batch, func(m *message) int { return m.bytes }), min(first.intended+g.linger, end-1)
+		batch := own[:size]
+		first := own[0]
+		last := own[size-1]
+		bytes := sum(batch, func(m *message) int { return m.bytes })
+		due := min(first.intended+g.linger, end-1)
 		n.require("schedule", last.intended <= due && size <= batchMessages && bytes-last.bytes < batchBytes, "no batch beyond its limits")
 		n.require("schedule", first.intended > deadlines[first.producer], "no message that would have fitted into the previous batch")
 		deadlines[first.producer] = due
 		if size == batchMessages || bytes >= batchBytes {
-			due, deadlines[first.producer] = last.intended, 0
+			due = last.intended
+			deadlines[first.producer] = 0
 		}
 		n.require("schedule", !some(batch, func(m *message) bool { return m.scheduled() != due }), fmt.Sprint("a batch at ", due-r.start))
 		own = own[size:]
@@ -158,7 +165,8 @@ func (r *reference) checkGenerators() {
 			continue
 		}
 		n.require("clockDriftMicros", n.values["clockDriftMicros"] == 0.0, 0)
-		usage, own := n.child("usage"), r.lateness(func(m *message) bool { return m.generator == i })
+		usage := n.child("usage")
+		own := r.lateness(func(m *message) bool { return m.generator == i })
 		drops := usage.within("dropped", 0, len(r.dropped))
 		dropped += drops
 		if drops == 0 {

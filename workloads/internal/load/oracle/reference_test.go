@@ -130,7 +130,8 @@ func (r *reference) layOutPhases() {
 				to = min(to, max(end, from+ms)) // no phase is shorter than the unit of its results
 			}
 		}
-		r.planned, from = append(r.planned, span{from, to}), to
+		r.planned = append(r.planned, span{from, to})
+		from = to
 	}
 }
 

@@ -154,7 +154,8 @@ func (n node) expectResult(t threshold, v float64, open bool) {
 		return
 	}
 	shown, _ := strconv.ParseFloat(strings.ReplaceAll(parts[1], ",", "")+parts[2], 64)
-	unit, lastDigit := map[string]float64{"": 1, " ms": 1e3, " s": 1e6}[parts[3]], math.Pow10(-max(0, len(parts[2])-1))
+	unit := map[string]float64{"": 1, " ms": 1e3, " s": 1e6}[parts[3]]
+	lastDigit := math.Pow10(-max(0, len(parts[2])-1))
 	n.require("actual", math.Abs(shown*unit-v) <= 0.56*lastDigit*unit+slack && !math.IsInf(v, 1), v)
 }
 
@@ -168,7 +169,8 @@ func (r *reference) scope(t threshold) span {
 
 // value returns a metric over the messages that ended in a span. Throughput counts them whenever they were due.
 func (r *reference) value(t threshold, ended span) float64 {
-	all, scope := r.operation(t.op, t.group, t.broker), r.scope(t)
+	all := r.operation(t.op, t.group, t.broker)
+	scope := r.scope(t)
 	own := where(all, func(s *sample) bool { return scope.has(s.intended) && ended.has(s.end) })
 	ended.to = min(ended.to, scope.to, r.stop)
 	completed := count(all, func(s *sample) bool { return s.isOK() && ended.has(s.end) })
@@ -193,7 +195,9 @@ func (r *reference) overall(t threshold, until time.Duration) float64 {
 // worstWindow returns the worst value in the windows that had ended by a time. Rates and counts need whole windows;
 // otherwise the last window also has what ended after the phase.
 func (r *reference) worstWindow(t threshold, until time.Duration) (worst float64, unproven bool) {
-	worst, scope, slowest := math.NaN(), r.scope(t), t
+	worst = math.NaN()
+	scope := r.scope(t)
+	slowest := t
 	slowest.metric = "max"
 	for from := scope.from; from < scope.to; from += t.per {
 		w := span{from, from + t.per}
@@ -338,7 +342,8 @@ func (r *reference) checkVerdict() {
 	droppedInStall := some(r.dropped, func(m *message) bool { return isMeasured(m) && r.stall.has(m.scheduled()) })
 	mayBeInvalid := droppedInStall || some(thresholds, func(t node) bool { return t.text("blame") == "generator" })
 
-	n, status := r.run.child("verdict"), "valid"
+	n := r.run.child("verdict")
+	status := "valid"
 	if r.cutShort {
 		status = "incomplete"
 	} else if invalid || (mayBeInvalid && n.text("status") == "invalid") {

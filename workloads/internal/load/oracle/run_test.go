@@ -82,11 +82,16 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 	for i, ahead := range m.fleet.clocks {
 		a, b := net.Pipe()
 		if i == m.fleet.victim {
-			victim, b = b, tappedConn{b, m}
+			victim = b
+			b = tappedConn{b, m}
 		}
-		near, far, own := rpc.New(a), rpc.New(b), cfg
-		own.Generators, own.Shard = nil, load.Shard{Index: i, Of: len(m.fleet.clocks)}
-		own.Driver, own.Clock = client{model: m, generator: i}, clock{m, ahead}
+		near := rpc.New(a)
+		far := rpc.New(b)
+		own := cfg
+		own.Generators = nil
+		own.Shard = load.Shard{Index: i, Of: len(m.fleet.clocks)}
+		own.Driver = client{model: m, generator: i}
+		own.Clock = clock{m, ahead}
 		stop, err := load.Serve(far, own)
 		if err != nil {
 			return nil, err
@@ -102,7 +107,8 @@ func (m *model) run(t *testing.T, plan *workloads.Plan) (*results.Run, error) {
 		})
 		cfg.Generators = append(cfg.Generators, load.Generator{Conn: near, Host: fmt.Sprint("host", i)})
 	}
-	cfg.Faults, cfg.Nodes = (admin{m}), (admin{m}).nodes
+	cfg.Faults = (admin{m})
+	cfg.Nodes = (admin{m}).nodes
 	if !cfg.ClientOnly {
 		cfg.Admin = admin{m}
 	}

@@ -208,7 +208,8 @@ func (s *scenario) drawClientOptions(d dice, g *producerGroup) {
 		g.options += fmt.Sprintf(", batch: {linger: %dus, messages: %d, size: %dB}", g.linger/us, batchMessages, batchBytes)
 		return
 	}
-	g.kind, g.options = "one-way", g.options+", oneWay: true"
+	g.kind = "one-way"
+	g.options = g.options + ", oneWay: true"
 	s.thresholds = where(s.thresholds, func(t threshold) bool { return t.op != "send" || t.metric == "errorRate" })
 }
 
@@ -225,7 +226,9 @@ func (s *scenario) drawConsumerOnly(d dice) {
 	for _, name := range pick(d, []string{"first"}, []string{"first", "second"}, []string{"warm-up", "first", "drain"}, []string{"drain"}) {
 		s.phases = append(s.phases, &phase{name: name, duration: pick(d, 300*ms, sec, 5*sec)})
 	}
-	s.target.admin, s.target.transit, s.target.shares = pick(d, "full", "full", "full", "none"), pick(d, 100*us, 3*ms), map[string]float64{}
+	s.target.admin = pick(d, "full", "full", "full", "none")
+	s.target.transit = pick(d, 100*us, 3*ms)
+	s.target.shares = map[string]float64{}
 	for _, name := range []string{"lost", "stored twice", "delivered twice", "corrupt"} {
 		s.target.shares[name] = pick(d, 0, 0, 0.01)
 	}
@@ -308,11 +311,13 @@ func (s *scenario) drawPhases(d dice) (length time.Duration) {
 			a := arrivals{yaml: pick(d, "max", "{closedLoop: {concurrency: 4, think: 20ms}}"), closed: true}
 			p.messages = 40 + d.IntN(150)
 			if !g.predictable && d.chance(0.5) {
-				a, p.messages = arrivals{yaml: "100/s"}, int(p.duration/(10*ms))
+				a = arrivals{yaml: "100/s"}
+				p.messages = int(p.duration / (10 * ms))
 			}
 			p.arrivals = map[string]arrivals{g.name: a}
 		}
-		s.phases, length = append(s.phases, p), length+p.duration
+		s.phases = append(s.phases, p)
+		length = length + p.duration
 	}
 	s.phases = append(s.phases, &phase{name: "drain", duration: pick(d, 100*ms, 500*ms, 2*sec, 2*sec, 4*sec, 4*sec, 7*sec, 12*sec)})
 	if len(s.consumers) > 0 && d.chance(0.07) {
@@ -325,7 +330,9 @@ func (s *scenario) drawPhases(d dice) (length time.Duration) {
 }
 
 func drawArrivals(d dice, g *producerGroup, length time.Duration, top float64) arrivals {
-	a, b, end := top*(0.2+0.8*d.Float64()), top*(0.05+0.95*d.Float64()), length.Seconds()
+	a := top * (0.2 + 0.8*d.Float64())
+	b := top * (0.05 + 0.95*d.Float64())
+	end := length.Seconds()
 	shape := func(format string, curve ...ratePoint) arrivals {
 		return arrivals{yaml: fmt.Sprintf(format, a, b), curve: curve}
 	}
@@ -357,9 +364,12 @@ func drawArrivals(d dice, g *producerGroup, length time.Duration, top float64) a
 
 // drawBacklog keeps a group away from a busy first phase, so that it has to catch up in the second.
 func (s *scenario) drawBacklog(d dice) {
-	c, first, second := pick(d, s.consumers...), s.phases[0], s.phases[1]
+	c := pick(d, s.consumers...)
+	first := s.phases[0]
+	second := s.phases[1]
 	g := where(s.producers, func(g *producerGroup) bool { return g.topic == c.topic })[0]
-	rate, back := (1100+400*d.Float64())/first.duration.Seconds(), d.time(0, second.duration/2)
+	rate := (1100 + 400*d.Float64()) / first.duration.Seconds()
+	back := d.time(0, second.duration/2)
 	if first.messages > 0 {
 		return
 	}
@@ -382,7 +392,8 @@ func membersEvent(c *consumerGroup, at time.Duration, n int) event {
 }
 
 func (s *scenario) drawEvent(d dice, p *phase) {
-	at, what := d.time(ms, p.duration), pick(d, "pause", "members", "rewind", "rewind", "fault")
+	at := d.time(ms, p.duration)
+	what := pick(d, "pause", "members", "rewind", "rewind", "fault")
 	if what == "fault" && !s.hasEvent("kill", "freeze") && p.messages == 0 {
 		e := event{at: d.time(600*ms, p.duration), what: pick(d, "kill", "freeze"), broker: pick(d, s.target.brokers...), length: d.time(200*ms, 2*sec)}
 		e.yaml = fmt.Sprintf("fault: {%s: %s, for: %s}", e.what, e.broker, e.length)
@@ -415,8 +426,12 @@ func (s *scenario) hasEvent(kinds ...string) bool {
 
 func (s *scenario) drawBehaviour(d dice, length time.Duration) {
 	b := &s.target
-	b.latency, b.transit = pick(d, 300*us, 2*ms, 10*ms, 60*ms), pick(d, 100*us, 3*ms, 40*ms)
-	b.reportsFetches, b.buffers, b.hasSlaves, b.truncates = d.chance(0.5), d.chance(0.5), d.chance(0.1), pick(d, 0, 3)
+	b.latency = pick(d, 300*us, 2*ms, 10*ms, 60*ms)
+	b.transit = pick(d, 100*us, 3*ms, 40*ms)
+	b.reportsFetches = d.chance(0.5)
+	b.buffers = d.chance(0.5)
+	b.hasSlaves = d.chance(0.1)
+	b.truncates = pick(d, 0, 3)
 	if d.chance(0.1) {
 		b.spacing = d.time(5*ms, 40*ms)
 	}
@@ -452,7 +467,8 @@ func (s *scenario) drawFleet(d dice, length time.Duration) {
 		f.stall.to = f.stall.from + d.time(5*ms, pick(d, 50*ms, 1500*ms))
 	}
 	if at := d.time(500*ms, length+sec); len(f.clocks) > 0 && d.chance(0.12) {
-		f.victim, f.death = d.IntN(len(f.clocks)), at
+		f.victim = d.IntN(len(f.clocks))
+		f.death = at
 		for _, p := range s.producers { // the log could not tell a survivor's drop from an arrival of the victim
 			p.maxInFlight = 4096
 		}
@@ -478,18 +494,24 @@ func (s *scenario) drawThreshold(d dice) {
 		if d.chance(0.3) {
 			t.metric += "count"
 		} else {
-			t.metric, t.limit, t.unit = t.metric+pick(d, "max", "total"), 1_205_000, "us"
+			t.metric = t.metric + pick(d, "max", "total")
+			t.limit = 1_205_000
+			t.unit = "us"
 		}
 	case kind < 6:
 		t = s.drawOperationThreshold(d)
 	case kind == 6 || len(s.consumers) == 0:
-		t.metric, t.limit, t.aborts = pick(d, "failed", "unknown"), pick(d, 0., 5), d.chance(0.2)
+		t.metric = pick(d, "failed", "unknown")
+		t.limit = pick(d, 0., 5)
+		t.aborts = d.chance(0.2)
 	case kind == 7:
 		t = pick(d, threshold{metric: "corrupt", cmp: "==", aborts: d.chance(0.3)}, threshold{metric: "disappeared", cmp: "=="},
 			threshold{phase: s.phases[1].name, metric: "catchUp", cmp: "<=", limit: 900_000, unit: "us"},
 			threshold{phase: s.phases[1].name, metric: "drainRate", cmp: ">=", limit: 700, unit: "/s"})
 	default:
-		t.metric, t.limit, t.group = pick(d, "lost", "lost", "duplicated"), pick(d, 0., 0, 5), pick(d, "", pick(d, s.consumers...).name)
+		t.metric = pick(d, "lost", "lost", "duplicated")
+		t.limit = pick(d, 0., 0, 5)
+		t.group = pick(d, "", pick(d, s.consumers...).name)
 	}
 	if !some(s.thresholds, func(o threshold) bool { return o.String() == t.String() }) {
 		s.thresholds = append(s.thresholds, t)
@@ -504,7 +526,8 @@ func (s *scenario) drawOperationThreshold(d dice) threshold {
 	})...)
 	t := threshold{phase: pick(d, "", p.name), group: g.name, op: "send", cmp: "<="}
 	if readers := where(s.consumers, func(c *consumerGroup) bool { return c.topic == g.topic }); len(readers) > 0 && d.chance(0.5) {
-		t.op, t.group = "receive", pick(d, readers...).name
+		t.op = "receive"
+		t.group = pick(d, readers...).name
 		if g.kind == "timer" || g.kind == "level" {
 			t.op = "delivery"
 		}
@@ -514,13 +537,18 @@ func (s *scenario) drawOperationThreshold(d dice) threshold {
 	t.metric = pick(d, "p50", "p75", "p90", "p99", "max", "mean", "rate", "count", "errorRate")
 	switch t.metric {
 	case "rate":
-		t.cmp, t.limit, t.unit = ">=", pick(d, 10.37, 50.37), "/s"
+		t.cmp = ">="
+		t.limit = pick(d, 10.37, 50.37)
+		t.unit = "/s"
 	case "count":
-		t.cmp, t.limit = ">=", pick(d, 10., 80)
+		t.cmp = ">="
+		t.limit = pick(d, 10., 80)
 	case "errorRate":
-		t.limit, t.unit = pick(d, 0, 3.17, 30.17), "%"
+		t.limit = pick(d, 0, 3.17, 30.17)
+		t.unit = "%"
 	default: // each limit is the top of a histogram's bucket, so that rounding cannot decide a percentile's threshold
-		t.limit, t.unit = pick(d, 4095., 65535, 524287, 2097151), "us"
+		t.limit = pick(d, 4095., 65535, 524287, 2097151)
+		t.unit = "us"
 	}
 	neverReceived := t.metric == "errorRate" && !t.isOfSends() // is known only at the end, and not by broker
 	if d.chance(0.7) {
@@ -531,7 +559,8 @@ func (s *scenario) drawOperationThreshold(d dice) threshold {
 	}
 	if t.metric != "mean" && !neverReceived {
 		t.per = pick(d, 0, 0, s.interval, sec)
-		t.aborts, t.abortDelay = (t.metric != "count" || t.per > 0) && d.chance(0.08), pick(d, 0, 1700*ms)
+		t.aborts = (t.metric != "count" || t.per > 0) && d.chance(0.08)
+		t.abortDelay = pick(d, 0, 1700*ms)
 	}
 	return t
 }

@@ -42,7 +42,8 @@ func (s *scenario) workload() (text string, files map[string]string) {
 		add(p.messages > 0, "    messages: %d\n", p.messages)
 		add(len(p.arrivals) > 0, "    arrivals:\n")
 		for _, g := range s.producers {
-			a, file := p.arrivals[g.name], p.name+"-"+g.name+".csv"
+			a := p.arrivals[g.name]
+			file := p.name + "-" + g.name + ".csv"
 			add(a.yaml != "", "      %s: %s\n", g.name, a.yaml)
 			add(a.trace != nil, "      %s: {trace: {file: %s}}\n", g.name, file)
 			for _, at := range a.trace {

@@ -93,7 +93,8 @@ type tallies struct {
 // New returns an aggregator without observations.
 func New(cfg Config) *Aggregator {
 	plan := cfg.Layout.Plan
-	phases, producers := len(cfg.Timeline.Phases), len(plan.Producers)
+	phases := len(cfg.Timeline.Phases)
+	producers := len(plan.Producers)
 	a := &Aggregator{
 		cfg: cfg, plan: plan, timeline: cfg.Timeline,
 		generators: make([]generatorState, cfg.Layout.Generators), groups: make([]groupState, len(plan.Consumers)),
@@ -107,9 +108,13 @@ func New(cfg Config) *Aggregator {
 		a.groups[g].members, a.groups[g].byPriority = cfg.Layout.MembersAtStart(c), plan.HasPriorities(c.Topic)
 	}
 	c := cfg.Layout.LedgerConfig()
-	c.EarlyTolerance, c.ClockUncertainty = cfg.EarlyTolerance, cfg.ClockUncertainty
-	c.OnExpected, c.OnFirst, c.OnReplay = a.uncollected.RecordExpected, a.recordFirst, a.recordReplay
-	a.skipped, c.OnSkipped = recorder.NewGrid[skipped](phases, len(plan.Consumers)), a.recordSkipped
+	c.EarlyTolerance = cfg.EarlyTolerance
+	c.ClockUncertainty = cfg.ClockUncertainty
+	c.OnExpected = a.uncollected.RecordExpected
+	c.OnFirst = a.recordFirst
+	c.OnReplay = a.recordReplay
+	a.skipped = recorder.NewGrid[skipped](phases, len(plan.Consumers))
+	c.OnSkipped = a.recordSkipped
 	a.Ledger, a.windows = ledger.New(c), a.newWindows()
 	a.talliesOf("")
 	a.addSubscribers()
@@ -151,12 +156,14 @@ func (a *Aggregator) Add(at time.Duration, round []*observation.Report) (err err
 }
 
 func (a *Aggregator) addReport(g *generatorState, r *observation.Report) error {
-	g.lastDisconnect, g.final = r.LastDisconnect, r.Final
+	g.lastDisconnect = r.LastDisconnect
+	g.final = r.Final
 	g.fault = r.Fault
 	a.outages.detector.Add(r.Marks...)
 	a.evidence.add(r)
 	if r.Usage != nil {
-		g.usage, g.steal = r.Usage, r.Steal
+		g.usage = r.Usage
+		g.steal = r.Steal
 	}
 	for _, c := range r.Errors {
 		a.cfg.Errors.Merge(c)
@@ -181,12 +188,15 @@ func (a *Aggregator) Abandon(generator int) {
 
 // recordFirst implements ledger.Config.OnFirst. No delivery gets into a histogram in any other way.
 func (a *Aggregator) recordFirst(d *ledger.FirstDelivery) {
-	g, at := &a.groups[d.Group], time.Duration(d.At-a.start.UnixNano())
-	phase, lane := min(d.Phase, len(a.timeline.Phases)-1), a.uncollected.Lane(d.Worker, len(a.plan.Producers)+d.Group)
+	g := &a.groups[d.Group]
+	at := time.Duration(d.At - a.start.UnixNano())
+	phase := min(d.Phase, len(a.timeline.Phases)-1)
+	lane := a.uncollected.Lane(d.Worker, len(a.plan.Producers)+d.Group)
 	if a.plan.ConsumesOnly() { // the phase in the message belongs to the run that sent it
 		phase = a.timeline.PhaseAt(at)
 	}
-	lane.ByPriority, lane.DueUnknown = g.byPriority, a.cfg.Unknown.DelayLevels
+	lane.ByPriority = g.byPriority
+	lane.DueUnknown = a.cfg.Unknown.DelayLevels
 	lane.RecordDelivery(phase, a.timeline.CompletionPhase(phase, at), d)
 	a.backlogs.recordDelivery(d.Group, at)
 }

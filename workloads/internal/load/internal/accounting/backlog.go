@@ -110,7 +110,8 @@ func (t *backlogTracker) observe(s backlogSample) {
 // advance adds the time from the previous sample to the latest one to the catch-up of a group.
 func (t *backlogTracker) advance(c *groupCatchUp, group int, previous time.Duration) {
 	s := t.latest()
-	now, first := s.groups[group], t.first.groups[group]
+	now := s.groups[group]
+	first := t.first.groups[group]
 	isOverdue := !now.hasPassed(t.recent[0].groups[group])
 	c.wasBehind = c.wasBehind || isOverdue
 	c.isRunning = isOverdue || !now.hasPassed(first)
@@ -127,8 +128,10 @@ func (t *backlogTracker) advance(c *groupCatchUp, group int, previous time.Durat
 
 // beginPhase begins a phase with the latest sample.
 func (t *backlogTracker) beginPhase() {
-	s, old := t.latest(), t.recent[0]
-	t.first, t.catchingUp = s, false
+	s := t.latest()
+	old := t.recent[0]
+	t.first = s
+	t.catchingUp = false
 
 	p := &t.phases[s.phase]
 	if s.sending > s.sent-old.sent {
@@ -169,7 +172,8 @@ func (p *inheritance) describe(out *results.Phase) {
 		}
 
 		if rate := results.PerSecond(c.received, max(c.consuming, time.Millisecond)); !haveRate || rate < catchUp.Rate {
-			catchUp.Rate, haveRate = rate, true
+			catchUp.Rate = rate
+			haveRate = true
 		}
 	}
 
@@ -211,7 +215,8 @@ func (a *Aggregator) sampleBacklog() {
 	for i := range s.groups {
 		g := &s.groups[i]
 		g.backlog, g.received = a.Ledger.Backlog(i, a.start.Add(a.now))
-		g.ableFrom, g.ableUntil = max(previous.at, a.ConsumingSince(i, previous.at)), a.now
+		g.ableFrom = max(previous.at, a.ConsumingSince(i, previous.at))
+		g.ableUntil = a.now
 		if end := a.timeline.PauseEnd(i, a.now); end > a.now { // a regular pause has begun
 			g.ableUntil = end - a.plan.Consumers[i].Pause.For
 		}

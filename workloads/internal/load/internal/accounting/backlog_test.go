@@ -24,9 +24,11 @@ func TestCatchUpTracker(t *testing.T) {
 		"few and old":  {3, 0, 1, false, results.Phase{CatchUp: &results.CatchUp{Millis: 60, Received: 3, Rate: 50}}},
 		"new but away": {3, 1, 1, true, results.Phase{CatchUp: &results.CatchUp{Millis: 60, Received: 3, Rate: 50}}},
 	} {
-		tracker, received := newBacklogTracker(2, 1), int64(0)
+		tracker := newBacklogTracker(2, 1)
+		received := int64(0)
 		for i := range int64(300) {
-			at, due := time.Duration(i)*round, max(c.backlog*min(i, 1), i*c.arrivals)
+			at := time.Duration(i) * round
+			due := max(c.backlog*min(i, 1), i*c.arrivals)
 			if i <= 100 {
 				received = max(0, due-c.backlog)
 			} else {

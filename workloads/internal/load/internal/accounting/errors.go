@@ -28,7 +28,8 @@ func ClientErrors(all *recorder.Errors, p driver.Protocol) (kinds []judge.Client
 // unchanged.
 func DescribeError(outcome, remark string) i18n.Message {
 	if rest, ok := strings.CutPrefix(remark, driver.Unsent.String()+": "); ok {
-		outcome, remark = cmp.Or(outcome, driver.Unsent.String()), rest
+		outcome = cmp.Or(outcome, driver.Unsent.String())
+		remark = rest
 	}
 	if outcome == "" || remark == "" {
 		return i18n.Term(outcome + remark)

@@ -27,7 +27,8 @@ type interval struct {
 // EndInterval closes the current interval, and must follow Collect. sampled holds what the coordinator itself sampled in
 // the interval: lag, replication, nodes and events. The snapshot carries the histograms for the interval logs.
 func (a *Aggregator) EndInterval(sampled results.Point) (results.Snapshot, judge.Interval) {
-	logs, iv := results.Histograms{}, &a.interval
+	logs := results.Histograms{}
+	iv := &a.interval
 	for broker, m := range a.brokers {
 		if !a.cfg.OmitLogs {
 			maps.Copy(logs, exportLogs(&m.interval, broker))
@@ -83,8 +84,12 @@ func (m *tallies) counts() map[string]results.OpPoint {
 }
 
 func (a *Aggregator) point(p results.Point, end time.Duration) results.Point {
-	all, from, planned := &a.talliesOf("").interval, a.interval.from, a.interval.planned
-	p.EndMillis, p.SpanMillis, p.Ops = end.Milliseconds(), (end - from).Milliseconds(), map[string]results.OpPoint{}
+	all := &a.talliesOf("").interval
+	from := a.interval.from
+	planned := a.interval.planned
+	p.EndMillis = end.Milliseconds()
+	p.SpanMillis = (end - from).Milliseconds()
+	p.Ops = map[string]results.OpPoint{}
 	p.Phase, p.LateMicros = a.timeline.Phases[a.timeline.PhaseAt((from+end)/2)].Name, all.Hist[recorder.Lateness].Max()
 	p.Rejections = recorder.RejectionsByLabel(a.interval.errors.Next(a.cfg.Errors))
 	planned[results.OpReceive] = all.Expected
@@ -115,9 +120,13 @@ func (a *Aggregator) addGeneratorUsage(p *results.Point) {
 			p.Generators = append(p.Generators, g.usage)
 		}
 		if u, sum := g.usage, p.Nodes[results.GeneratorNode]; u != nil {
-			sum.CPU, sum.RSSBytes, sum.AnonBytes = sum.CPU+u.CPU, sum.RSSBytes+u.RSSBytes, sum.AnonBytes+u.AnonBytes
-			sum.ReadBytes, sum.WriteBytes = sum.ReadBytes+u.ReadBytes, sum.WriteBytes+u.WriteBytes
-			p.Nodes[results.GeneratorNode], p.Steal = sum, max(p.Steal, g.steal)
+			sum.CPU = sum.CPU + u.CPU
+			sum.RSSBytes = sum.RSSBytes + u.RSSBytes
+			sum.AnonBytes = sum.AnonBytes + u.AnonBytes
+			sum.ReadBytes = sum.ReadBytes + u.ReadBytes
+			sum.WriteBytes = sum.WriteBytes + u.WriteBytes
+			p.Nodes[results.GeneratorNode] = sum
+			p.Steal = max(p.Steal, g.steal)
 		}
 	}
 }
@@ -155,11 +164,13 @@ func (a *Aggregator) snapshot(p results.Point, logs results.Histograms, end time
 // estimateLength returns how long phase i will probably take. While an open-ended phase runs, the length is extrapolated
 // from the phase's progress. Before any progress, the result is only the known part of the length.
 func (a *Aggregator) estimateLength(i int, now time.Duration) time.Duration {
-	p, length := &a.timeline.Phases[i], a.timeline.To(i)-a.timeline.From(i)
+	p := &a.timeline.Phases[i]
+	length := a.timeline.To(i) - a.timeline.From(i)
 	if !p.OpenEnded() || now >= a.timeline.To(i) {
 		return length
 	}
-	spent, done := max(0, now-a.timeline.From(i)), recorder.SumTallies(a.totals().Phase(i)).Ended()
+	spent := max(0, now-a.timeline.From(i))
+	done := recorder.SumTallies(a.totals().Phase(i)).Ended()
 	if done == 0 {
 		return max(spent, p.KnownDuration())
 	}

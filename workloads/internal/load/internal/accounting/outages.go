@@ -87,7 +87,8 @@ func (a *Aggregator) sampleDemand() {
 	detector.Observed = a.now
 
 	a.Ledger.Waits(a.start.Add(a.now), a.outages.dueTimesKnown, func(w ledger.Wait) {
-		from, to := w.From.Sub(a.start), w.To.Sub(a.start)
+		from := w.From.Sub(a.start)
+		to := w.To.Sub(a.start)
 		if !w.Ongoing && from < a.groups[a.outages.groupOf[w.Subscriber]].abandonedUntil {
 			return
 		}
@@ -99,7 +100,8 @@ func (a *Aggregator) sampleDemand() {
 
 // detectOutages advances the detector, unless a generator is behind.
 func (a *Aggregator) detectOutages() {
-	o, until := &a.outages, a.now-2*outageStep
+	o := &a.outages
+	until := a.now - 2*outageStep
 	a.sampleDemand()
 	if o.finished || until < o.until+outageStep || !a.Ledger.RecordedUntil(a.start.Add(until+outageStep)) {
 		return
@@ -148,14 +150,16 @@ func (a *Aggregator) measuredClients() (clients []string) {
 
 // TakeOutageEvents returns the beginnings and ends of outages that were found since the last call.
 func (a *Aggregator) TakeOutageEvents() (events []results.LiveEvent) {
-	events, a.outages.events = a.outages.events, nil
+	events = a.outages.events
+	a.outages.events = nil
 	return events
 }
 
 // FinishOutages returns Run.Outages and Run.OutageTotals. It is called once, after the generators' final reports.
 func (a *Aggregator) FinishOutages() ([]results.Outage, map[string]results.OutageTotals) {
 	events, all, totals := a.outages.detector.Finish(a.measuredClients()...)
-	a.outages.events, a.outages.finished = append(a.outages.events, events...), true
+	a.outages.events = append(a.outages.events, events...)
+	a.outages.finished = true
 	return all, totals
 }
 

@@ -30,8 +30,11 @@ func (e *evidence) add(r *observation.Report) {
 
 // addSamples moves the evidence of the current interval into s.
 func (a *Aggregator) addSamples(s *results.Samples) {
-	s.Connections, s.Deliveries, s.Lateness = a.evidence.connections, a.evidence.deliveries, map[string]int64{}
-	s.SendWindows, a.evidence = a.evidence.windows, evidence{}
+	s.Connections = a.evidence.connections
+	s.Deliveries = a.evidence.deliveries
+	s.Lateness = map[string]int64{}
+	s.SendWindows = a.evidence.windows
+	a.evidence = evidence{}
 	for broker, m := range a.brokers {
 		if h := &m.interval.Hist; broker != "" && h[recorder.SendLatency].Count() > 0 {
 			s.Lateness[broker] = max(0, int64(h[recorder.SendLatency].Latency(0).Mean-h[recorder.SendService].Latency(0).Mean))

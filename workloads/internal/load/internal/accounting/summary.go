@@ -25,7 +25,8 @@ func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *jud
 	}
 	a.uncollected.Collect(a.addTally) // the ledger may have held receipts until Finish
 	// Thresholds depend on these two fields.
-	run.Profile.ClientOnly, run.Profile.Unknown = a.cfg.Layout.ClientOnly, a.cfg.Unknown
+	run.Profile.ClientOnly = a.cfg.Layout.ClientOnly
+	run.Profile.Unknown = a.cfg.Unknown
 	evidence := &judge.Evidence{ClientErrors: ClientErrors(a.cfg.Errors, a.cfg.Protocol)}
 	all := new(recorder.Tally)
 	for i := range a.timeline.Phases {
@@ -37,7 +38,8 @@ func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *jud
 			evidence.Backlogs = append(evidence.Backlogs, a.backlogs.phases[i].waitedFor(&phase))
 		}
 	}
-	run.Generator.Lateness, run.Generator.Dropped = all.Hist[recorder.Lateness].Latency(0), all.Outcomes[driver.Dropped]
+	run.Generator.Lateness = all.Hist[recorder.Lateness].Latency(0)
+	run.Generator.Dropped = all.Outcomes[driver.Dropped]
 	a.sumGenerators(run, evidence)
 	return &judge.Case{Plan: a.plan, Run: run, Points: a.interval.earlier.Points, Samples: a.samples}, evidence
 }
@@ -58,15 +60,22 @@ func (a *Aggregator) sumGenerators(run *results.Run, evidence *judge.Evidence) {
 		if g.final == nil { // the generator has died
 			continue
 		}
-		f, u, sum := g.final, &g.final.Usage, &run.Generator
-		sum.CPUSeconds, sum.MaxProcs = sum.CPUSeconds+u.CPUSeconds, sum.MaxProcs+u.MaxProcs
-		sum.RSSBytes, sum.PeakBytes = sum.RSSBytes+u.RSSBytes, sum.PeakBytes+u.PeakBytes
-		sum.GCCycles, sum.GCPauseMillis = sum.GCCycles+u.GCCycles, sum.GCPauseMillis+u.GCPauseMillis
+		f := g.final
+		u := &g.final.Usage
+		sum := &run.Generator
+		sum.CPUSeconds = sum.CPUSeconds + u.CPUSeconds
+		sum.MaxProcs = sum.MaxProcs + u.MaxProcs
+		sum.RSSBytes = sum.RSSBytes + u.RSSBytes
+		sum.PeakBytes = sum.PeakBytes + u.PeakBytes
+		sum.GCCycles = sum.GCCycles + u.GCCycles
+		sum.GCPauseMillis = sum.GCPauseMillis + u.GCPauseMillis
 		sum.GCMaxPauseMillis = max(sum.GCMaxPauseMillis, u.GCMaxPauseMillis)
-		sum.MachineCPU, sum.StealShare = max(sum.MachineCPU, u.MachineCPU), max(sum.StealShare, u.StealShare)
+		sum.MachineCPU = max(sum.MachineCPU, u.MachineCPU)
+		sum.StealShare = max(sum.StealShare, u.StealShare)
 		one := judge.Generator{Index: i, Lateness: f.Lateness, Interference: f.Interference, ClockStep: f.ClockStep}
 		if len(a.cfg.Hosts) > 0 {
-			run.Generators[i].Usage, one.Host = u, a.cfg.Hosts[i]
+			run.Generators[i].Usage = u
+			one.Host = a.cfg.Hosts[i]
 		}
 		evidence.Generators = append(evidence.Generators, one)
 	}
@@ -100,10 +109,13 @@ func (a *Aggregator) phaseResult(i int, total *recorder.Tally) results.Phase {
 // sendOperations returns the sends and requests of a phase: in total and, if there are several producer groups, for each
 // group.
 func (a *Aggregator) sendOperations(i int, planned int64, total *recorder.Tally) []results.Operation {
-	requested, requests := new(recorder.Tally), int64(0)
+	requested := new(recorder.Tally)
+	requests := int64(0)
 	var groups []results.Operation
 	for g := range a.plan.Producers {
-		p, t, n := &a.plan.Producers[g], a.totals().At(i, g), *a.due.At(i, g)
+		p := &a.plan.Producers[g]
+		t := a.totals().At(i, g)
+		n := *a.due.At(i, g)
 		if n == 0 && t.Completed.Acked == 0 {
 			continue
 		}
@@ -140,7 +152,8 @@ func (a *Aggregator) sendOperation(group string, planned int64, t *recorder.Tall
 }
 
 func (a *Aggregator) replyOperation(group string, planned int64, t *recorder.Tally) results.Operation {
-	n, failed := t.Hist[recorder.ReplyLatency].Count(), t.Errors()
+	n := t.Hist[recorder.ReplyLatency].Count()
+	failed := t.Errors()
 	return results.Operation{
 		Name: results.OpReply, Group: group, Planned: planned, Count: n, Errors: t.ErrorsByName(a.cfg.Protocol),
 		Completed:    t.Completed.Acked,
@@ -158,7 +171,8 @@ func (a *Aggregator) receiveOperations(i int, total *recorder.Tally) []results.O
 	for g := range a.plan.Consumers {
 		t := a.totals().At(i, len(a.plan.Producers)+g)
 		prompt, delayed := countUndelivered(t, *a.skipped.At(i, g))
-		allPrompt, allDelayed = allPrompt+prompt, allDelayed+delayed
+		allPrompt = allPrompt + prompt
+		allDelayed = allDelayed + delayed
 		if len(a.plan.Consumers) > 1 && (t.Expected > 0 || t.Received > 0 || t.Completed.Received > 0) {
 			groups = append(groups, deliveryOperations(a.plan.Consumers[g].Name, t, prompt, delayed)...)
 		}
@@ -210,7 +224,8 @@ func deliveryOperations(group string, t *recorder.Tally, prompt, delayed int64) 
 func (a *Aggregator) brokerOperations(i int, of []results.Operation) (out []results.Operation) {
 	for _, broker := range a.brokerNames()[1:] {
 		tallies := a.talliesOf(broker).totals.Phase(i)
-		total, requests := recorder.SumTallies(tallies), new(recorder.Tally)
+		total := recorder.SumTallies(tallies)
+		requests := new(recorder.Tally)
 		for g, p := range a.plan.Producers {
 			if p.Request {
 				requests.Add(&tallies[g])
@@ -223,7 +238,10 @@ func (a *Aggregator) brokerOperations(i int, of []results.Operation) (out []resu
 		) {
 			if o.Planned+o.Count+o.Completed > 0 &&
 				slices.ContainsFunc(of, func(all results.Operation) bool { return all.Name == o.Name }) {
-				o.Broker, o.ServiceTime, o.ErrorLatency, o.Priorities = broker, results.Latency{}, results.Latency{}, nil
+				o.Broker = broker
+				o.ServiceTime = results.Latency{}
+				o.ErrorLatency = results.Latency{}
+				o.Priorities = nil
 				out = append(out, o)
 			}
 		}
@@ -249,11 +267,13 @@ func (a *Aggregator) streamsOf(op, group string) []bool {
 
 // samples implements judge.Case.Samples.
 func (a *Aggregator) samples(log, group, broker string, keep func(phase string) bool) *hdrhistogram.Histogram {
-	of, all := a.brokers[broker], new(recorder.Tally)
+	of := a.brokers[broker]
+	all := new(recorder.Tally)
 	if of == nil {
 		return nil
 	}
-	sends, receives := a.streamsOf(results.OpSend, group), a.streamsOf(results.OpReceive, group)
+	sends := a.streamsOf(results.OpSend, group)
+	receives := a.streamsOf(results.OpReceive, group)
 	of.totals.Each(func(i, stream int, t *recorder.Tally) {
 		if (sends[stream] || receives[stream]) && t.Log(log).Count() > 0 && keep(a.timeline.Phases[i].Name) {
 			all.Add(t)

@@ -78,7 +78,9 @@ func (a *Aggregator) newWindow(t workloads.Threshold) *window {
 // align moves the windows to the current times of their phases. These times change when an open-ended phase ends.
 func (w *window) align(t *layout.Timeline) {
 	if from := t.From(max(0, w.first)); from != w.from || w.next == 0 {
-		w.from, w.began, w.next = from, from, from+w.Window
+		w.from = from
+		w.began = from
+		w.next = from + w.Window
 	}
 	w.to = t.From(w.last)
 	if w.isCounted() {
@@ -126,7 +128,8 @@ func (w *window) until(at time.Duration) *judge.Window {
 		Sum: sumOf(w.Op, &w.tally), Length: w.Window, End: min(at, w.began+w.Window),
 		Log: func(name string) *hdrhistogram.Histogram { return w.tally.Log(name).Export() },
 	}
-	out.Planned, out.Span = w.tally.Ended(), min(at, w.to)-w.began
+	out.Planned = w.tally.Ended()
+	out.Span = min(at, w.to) - w.began
 	if w.Metric == "count" && w.Window > 0 {
 		out.Count = out.Completed
 	}
@@ -156,7 +159,8 @@ func (a *Aggregator) OpenWindow(threshold int) *judge.Window {
 
 // sumOf returns what was measured of an operation.
 func sumOf(op string, t *recorder.Tally) *judge.Sum {
-	times, c := t.Log(op).Export(), &t.Completed
+	times := t.Log(op).Export()
+	c := &t.Completed
 	switch op {
 	case results.OpSend:
 		return &judge.Sum{

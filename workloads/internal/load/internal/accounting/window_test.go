@@ -128,7 +128,8 @@ func TestWindowsWithoutSuccesses(t *testing.T) {
 			for range n.rejected {
 				s.Record(recorder.SendError, time.Millisecond, 1)
 			}
-			s.Outcomes[driver.Acked], s.Outcomes[driver.Rejected] = int64(n.acked), int64(n.rejected)
+			s.Outcomes[driver.Acked] = int64(n.acked)
+			s.Outcomes[driver.Rejected] = int64(n.rejected)
 			w.addTally(1, 0, "b", &s)
 			w.addTally(1, 1, "b", &requested)
 			w.end(time.Duration(9+4*i)*time.Second, false)

@@ -37,7 +37,8 @@ func (Precise) Pin() func() {
 	raised := err == nil && before.Policy == unix.SCHED_NORMAL
 	if raised {
 		urgent := *before
-		urgent.Nice, urgent.Runtime = max(minNice, before.Nice-pacerNiceBoost), uint64(pacerTimeSlice)
+		urgent.Nice = max(minNice, before.Nice-pacerNiceBoost)
+		urgent.Runtime = uint64(pacerTimeSlice)
 		if unix.SchedSetAttr(0, &urgent, 0) != nil { // not allowed, or an older kernel
 			urgent.Nice = before.Nice
 			raised = unix.SchedSetAttr(0, &urgent, 0) == nil

@@ -36,7 +36,8 @@ func (s *Steps) Check() { s.compare(readBothClocks()) }
 
 func (s *Steps) compare(now time.Time) {
 	step := now.Round(0).Sub(s.wall) - now.Sub(s.mono)
-	s.wall, s.mono = now.Round(0), now
+	s.wall = now.Round(0)
+	s.mono = now
 	if step.Abs() > max(stepTolerance, s.Largest.Abs()) {
 		s.Largest = step
 	}

@@ -182,11 +182,13 @@ func addProducerSteps(f *results.Fault, o *results.Outage) {
 // addParts divides an outage among the steps. Each step is assigned the time since the previous step, so the parts add up
 // to the outage, and each moment counts for the first step that had not happened yet.
 func addParts(f *results.Fault, o *results.Outage) {
-	at, end := o.AtMillis, o.EndMillis()
+	at := o.AtMillis
+	end := o.EndMillis()
 	millisOf := func(micros int64) int64 { return f.AtMillis + wholeMillis(time.Duration(micros)*time.Microsecond) }
 	addPart := func(part string, until int64) {
 		next := max(at, min(until, end))
-		f.Gap[part], at = next-at, next
+		f.Gap[part] = next - at
+		at = next
 	}
 
 	for i, name := range []string{results.StepDetected, results.StepElected, results.StepSwitched, results.StepPublished} {

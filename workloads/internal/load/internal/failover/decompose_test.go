@@ -71,7 +71,8 @@ func (p *scenario) unread(at time.Duration) time.Duration {
 func (p *scenario) observe() *observations {
 	at := time.Unix(1000, 0)
 	s := newObservations(at, 100*ms)
-	s.targetAddr, s.master = oldMaster, oldMaster
+	s.targetAddr = oldMaster
+	s.master = oldMaster
 	type response struct {
 		at   time.Duration
 		told func()
@@ -248,7 +249,8 @@ func TestThresholdsOfFaults(t *testing.T) {
 		}
 		run.Faults = append(run.Faults, f)
 	}
-	plan, want := &workloads.Plan{}, []results.Threshold{}
+	plan := &workloads.Plan{}
+	want := []results.Threshold{}
 	for _, c := range []struct {
 		fault, gap string
 		limit      float64

@@ -50,7 +50,10 @@ func (s *gapTracker) recordServed(requested, called, now time.Duration) {
 	s.addInterval(interval{
 		from: s.lastServed, to: now, requested: min(requested, s.waitingSince), called: called, rejected: s.rejected,
 	})
-	s.lastServed, s.waitingSince, s.waitingUntil, s.rejected = now, never, 0, false
+	s.lastServed = now
+	s.waitingSince = never
+	s.waitingUntil = 0
+	s.rejected = false
 }
 
 // addInterval keeps an interval if it ended after the fault and is among the first intervals with a rejection or
@@ -93,7 +96,8 @@ func (s *gapTracker) addLateWait(requested, now time.Duration, rejected bool) {
 func (s *gapTracker) recordRejected(requested, now time.Duration) {
 	s.addLateWait(requested, now, true)
 	if now > s.lastServed {
-		s.waitingSince, s.rejected = min(s.waitingSince, max(requested, s.lastServed)), true
+		s.waitingSince = min(s.waitingSince, max(requested, s.lastServed))
+		s.rejected = true
 		s.waitingUntil = max(s.waitingUntil, now)
 	}
 }
@@ -101,7 +105,8 @@ func (s *gapTracker) recordRejected(requested, now time.Duration) {
 // recordWaiting records at now that a client has been waiting since requested.
 func (s *gapTracker) recordWaiting(requested, now time.Duration) {
 	s.addLateWait(requested, now, false)
-	s.waitingSince, s.waitingUntil = min(s.waitingSince, max(requested, s.lastServed)), never
+	s.waitingSince = min(s.waitingSince, max(requested, s.lastServed))
+	s.waitingUntil = never
 }
 
 // currentWait returns how long a client has been waiting at now. It is 0 if there was no request for a while.

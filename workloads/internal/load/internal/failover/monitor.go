@@ -198,7 +198,8 @@ type Target struct {
 func ChooseTarget(selector string, nodes []profiles.Node, roles *profiles.Roles, rng *rand.Rand) (Target, error) {
 	if faults.SelectsAll(selector) {
 		all := targetOf(profiles.Node{}, roles)
-		all.Name, all.Address = selector, all.Master
+		all.Name = selector
+		all.Address = all.Master
 		return all, nil
 	}
 	wanted, _ := faults.ParseRole(selector)
@@ -224,10 +225,12 @@ func targetOf(n profiles.Node, r *profiles.Roles) Target {
 	}
 	own := slices.IndexFunc(r.Groups, func(g profiles.Group) bool { return g.Name == n.Group })
 	watched := r.Groups[max(0, own)]
-	a.Broker, a.Master = watched.Name, watched.Master
+	a.Broker = watched.Name
+	a.Master = watched.Master
 	a.IsProxy = n.Role == profiles.RoleProxy
 	if a.IsProxy {
-		a.Master, a.Controller = n.Address, ""
+		a.Master = n.Address
+		a.Controller = ""
 		return a
 	}
 	for _, one := range watched.Replicas {

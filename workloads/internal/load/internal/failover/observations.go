@@ -222,6 +222,8 @@ func (s *observations) refine(logs []nodeLog, broker string) {
 // refine adopts at if it lies within the transition's uncertainty.
 func (m *transition) refine(at time.Duration, source string) {
 	if m.seen && m.source == "" && m.notBefore-logResolution <= at && at <= m.at {
-		m.at, m.notBefore, m.source = at, at-logResolution, source
+		m.at = at
+		m.notBefore = at - logResolution
+		m.source = source
 	}
 }

@@ -52,7 +52,8 @@ func (m *member) recordTimes(r *driver.Received, id *payload.Identity, at time.T
 		t.Stored, t.UntilStored = 1, (r.Stored.UnixNano()-id.Intended)/1000
 		t.MinUntilStored = t.UntilStored
 	}
-	key, l := deliveryKey{r.Broker, r.Queue, id.Phase}, m.deliveries
+	key := deliveryKey{r.Broker, r.Queue, id.Phase}
+	l := m.deliveries
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	sum := l.times[key]
@@ -61,7 +62,8 @@ func (m *member) recordTimes(r *driver.Received, id *payload.Identity, at time.T
 		sum = l.times[key]
 	}
 	if sum == nil {
-		key.broker, sum = strings.Clone(key.broker), new(results.DeliveryTimes)
+		key.broker = strings.Clone(key.broker)
+		sum = new(results.DeliveryTimes)
 		l.times[key] = sum
 	}
 	sum.Add(t)

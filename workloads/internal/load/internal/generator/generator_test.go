@@ -183,7 +183,9 @@ func TestLatenessInTheWarmupIsNotJudged(t *testing.T) {
 func TestReportIsAConsistentCut(t *testing.T) {
 	t.Parallel()
 	g, _ := manualGenerator(t, "producers: {p: {size: 64B}}\nconsumers: {c: }"+oneSecond)
-	l, tallies, sum := ledger.New(g.cfg.Layout.LedgerConfig()), recorder.New(1, 2, 1, 2), new(recorder.Tally)
+	l := ledger.New(g.cfg.Layout.LedgerConfig())
+	tallies := recorder.New(1, 2, 1, 2)
+	sum := new(recorder.Tally)
 	done := make(chan struct{})
 	defer func() { <-done }()
 	go func() {

@@ -67,7 +67,9 @@ func newGroup(index int, p Preparation, l *layout.Layout, c *clock.Run, o *obser
 func (g *group) join(ctx context.Context, d driver.Driver, request Member) (err error) {
 	m := newMember(g, request)
 	cfg := g.layout.ConsumerConfig(g.spec, g.Guarded)
-	cfg.Instance, cfg.Handle, cfg.Together = m.name, m.handle, request.Together
+	cfg.Instance = m.name
+	cfg.Handle = m.handle
+	cfg.Together = request.Together
 	cfg.Stagger = random.Stagger(g.index*g.spec.Members + request.Number)
 	if g.Guarded {
 		cfg.Handle = m.handleGuarded
@@ -94,7 +96,8 @@ func (g *group) currentMembers() map[int]*member {
 // awaitReady waits until a member owns its queues. During the load a broker may be down, and clients then take up to a
 // minute to find the new master.
 func (g *group) awaitReady(ctx context.Context, number int, since time.Time) error {
-	m, limit := g.currentMembers()[number], g.layout.ScaleTimeout(readyTimeout)
+	m := g.currentMembers()[number]
+	limit := g.layout.ScaleTimeout(readyTimeout)
 	if m == nil {
 		return nil
 	}
@@ -117,7 +120,8 @@ func (g *group) awaitReady(ctx context.Context, number int, since time.Time) err
 // messages do not queue behind them. Filters and other members hide some of the backlog, and the backlog's size may be
 // unknown, so the wait also ends when no more old messages arrive.
 func (g *group) awaitBacklog(ctx context.Context) error {
-	began, copies := time.Now(), int64(len(g.currentMembers()))
+	began := time.Now()
+	copies := int64(len(g.currentMembers()))
 	if !g.spec.Broadcast {
 		copies = min(1, copies)
 	}

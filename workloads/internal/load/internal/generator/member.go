@@ -33,7 +33,9 @@ type member struct {
 }
 
 func newMember(g *group, request Member) *member {
-	c, n, threads := g.spec, request.Number, max(1, g.spec.Threads)
+	c := g.spec
+	n := request.Number
+	threads := max(1, g.spec.Threads)
 	m := &member{
 		group: g, subscriber: g.observer.journal.SubscriberOf(g.index, n), name: g.layout.MemberName(c, n),
 		slowdown: request.Slowdown, workers: make(chan *worker, threads), leaving: make(chan struct{}),

@@ -30,7 +30,8 @@ type observer struct {
 
 func newObserver(cfg Config, c *clock.Run) *observer {
 	plan := cfg.Layout.Plan
-	phases, producers := len(c.Phases), len(plan.Producers)
+	phases := len(c.Phases)
+	producers := len(plan.Producers)
 	o := &observer{
 		recorder: recorder.New(4*runtime.NumCPU(), phases, producers, producers+len(plan.Consumers)),
 		errors:   &clientErrors{log: cfg.Log, protocol: cfg.Protocol},
@@ -73,9 +74,11 @@ func (c *clientErrors) addSend(op driver.Op, r driver.Result, messages int, now 
 		c.shortage.record(findShortage(r.Remark), now)
 	}
 
-	key, rejected := recorder.ErrorKey{Op: op, Code: r.Code, Closing: c.closing.Load()}, 0
+	key := recorder.ErrorKey{Op: op, Code: r.Code, Closing: c.closing.Load()}
+	rejected := 0
 	if r.Code != 0 {
-		key.Kind, rejected = c.protocol.RejectionKind(r.Code, r.Remark), messages
+		key.Kind = c.protocol.RejectionKind(r.Code, r.Remark)
+		rejected = messages
 	} else if op == driver.OpSend {
 		key.Outcome = r.Outcome
 	}

@@ -113,7 +113,9 @@ func (p *pacer) flush() {
 	if len(p.buffered) > 0 {
 		p.lane.RecordFlush(p.clock.Elapsed(), p.buffered)
 	}
-	p.unflushed, p.buffered, p.sent = p.unflushed[:0], p.buffered[:0], 0
+	p.unflushed = p.unflushed[:0]
+	p.buffered = p.buffered[:0]
+	p.sent = 0
 }
 
 // send sends arrival a. more reports whether more arrivals are due as well.

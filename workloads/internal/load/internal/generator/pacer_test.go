@@ -40,7 +40,8 @@ func TestMaxNamesTheGenerator(t *testing.T) {
 		burst  int // sends that the generator makes before the first has a result
 		blamed bool
 	}{{4, true}, {100, false}} {
-		w, now := &sendWindow{size: 1, SendWindow: results.SendWindow{Max: 64}}, time.Now()
+		w := &sendWindow{size: 1, SendWindow: results.SendWindow{Max: 64}}
+		now := time.Now()
 		for range 100 {
 			n := 0
 			for n < c.burst && w.acquire(true) {
@@ -66,7 +67,8 @@ func BenchmarkPacer(b *testing.B) {
 			plan := parsePlan(b, "producers: {p: {count: 8, size: 1KiB}}\nphases: {a: {duration: 1h, arrivals: {rate: 1000000/s, process: poisson}}}")
 			plan.Producers[0].Content = workloads.Content{Kind: kind, Template: `{"n":{{sequence}}}`}
 			g := idleGenerator(b, plan, nil)
-			p, l := g.pacers[0], ledger.New(g.cfg.Layout.LedgerConfig())
+			p := g.pacers[0]
+			l := ledger.New(g.cfg.Layout.LedgerConfig())
 			b.ReportAllocs()
 			for b.Loop() {
 				a, _ := p.schedule.Next()

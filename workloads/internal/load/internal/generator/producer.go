@@ -77,10 +77,12 @@ func (i *producerInstance) handleResend(m *driver.Message, r driver.Result) {
 // handleResult receives the result of a send, from any goroutine.
 func (i *producerInstance) handleResult(m *driver.Message, r driver.Result) {
 	if grace := i.grace.Load(); grace != nil && r.Outcome == driver.Broken && r.Code == 0 && (*grace).Err() != nil {
-		r.Outcome, r.Remark = driver.Abandoned, ""
+		r.Outcome = driver.Abandoned
+		r.Remark = ""
 	}
 	at := i.clock.Elapsed()
-	now, inLedger := i.clock.Start.Add(at), r
+	now := i.clock.Start.Add(at)
+	inLedger := r
 	inLedger.Queue = i.topics.QueueID(int(m.TopicIndex), r.Queue)
 	i.resultMu.Lock()
 	i.observer.journal.RecordResult(m, &inLedger, i.heldUntil(m, now))
@@ -155,7 +157,8 @@ func (s *messagePool) refill() bool {
 	defer s.mu.Unlock()
 	if n := len(s.free); n > 0 {
 		from := max(0, n-refillSize)
-		s.local, s.free = append(s.local, s.free[from:]...), s.free[:from]
+		s.local = append(s.local, s.free[from:]...)
+		s.free = s.free[:from]
 		return true
 	}
 	if s.uncreated == 0 {

@@ -17,7 +17,8 @@ func newQuota(p *workloads.Phase, s shard) *quota {
 	if !p.OpenEnded() {
 		return nil
 	}
-	q, total := &quota{settled: make(chan struct{})}, int64(s.share(int(p.Messages)))
+	q := &quota{settled: make(chan struct{})}
+	total := int64(s.share(int(p.Messages)))
 	q.unsent.Store(total)
 	q.pending.Store(total)
 	q.settle(0) // the shard may have no message

@@ -50,7 +50,9 @@ func newReporter(o *observer, c *clock.Run) *reporter {
 func (r *reporter) start(pacers []*pacer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.pacers, r.usage, r.steps = pacers, sysmon.NewSelf(), clock.NewSteps()
+	r.pacers = pacers
+	r.usage = sysmon.NewSelf()
+	r.steps = clock.NewSteps()
 	for _, p := range pacers {
 		r.planned = append(r.planned, newPlannedCounter(p.source))
 		for _, i := range p.instances {
@@ -75,7 +77,8 @@ func (r *reporter) watchStalls(done <-chan struct{}) {
 func (r *reporter) report(request observation.Request, closed bool) *observation.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	o, tallies := r.observer, r.usage != nil && (request.Tallies || request.EndsInterval || closed)
+	o := r.observer
+	tallies := r.usage != nil && (request.Tallies || request.EndsInterval || closed)
 	out := r.cut(tallies, closed)
 	out.LastDisconnect, out.Declined = o.lastDisconnect.Load(), o.declined.Load()
 	if r.usage == nil {
@@ -85,7 +88,8 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 		r.addShortage(out)
 		marks := o.deliveries.takeMarks(o.recorder.TakeMarks(), r.clock.Elapsed())
 		r.heartbeat.Beat(r.clock.Elapsed()) // a stall must be reported no later than the results that the stall delayed
-		out.Marks, r.heartbeat.Stalls = append(marks, r.heartbeat.Stalls...), nil
+		out.Marks = append(marks, r.heartbeat.Stalls...)
+		r.heartbeat.Stalls = nil
 	}
 	if tallies {
 		r.addTallies(out, min(request.At, r.clock.StoppedAt(), r.clock.LoadEnd()))
@@ -101,7 +105,8 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 	}
 	if closed || request.At-r.lastDeliveries >= deliveryReportInterval {
 		phases := r.clock.Phases
-		out.Deliveries, r.lastDeliveries = o.deliveries.take(func(i int) string { return phases[min(i, len(phases)-1)].Name }), request.At
+		out.Deliveries = o.deliveries.take(func(i int) string { return phases[min(i, len(phases)-1)].Name })
+		r.lastDeliveries = request.At
 	}
 	if closed {
 		out.Final, out.SendWindows = r.final(), r.takeSendWindows()
@@ -112,7 +117,8 @@ func (r *reporter) report(request observation.Request, closed bool) *observation
 // addShortage reports that the generator lacks files or ports. That time counts as a stall of the generator, so that its
 // failures are no evidence of an outage.
 func (r *reporter) addShortage(out *observation.Report) {
-	shortage, now := &r.observer.errors.shortage, r.clock.Now()
+	shortage := &r.observer.errors.shortage
+	now := r.clock.Now()
 	if slices.ContainsFunc(out.Errors, func(c recorder.ErrorCount) bool { return c.Code == 0 }) && r.clock.IsReal() {
 		shortage.record(probeShortage(), now)
 	}
@@ -122,7 +128,8 @@ func (r *reporter) addShortage(out *observation.Report) {
 	if isActive {
 		r.heartbeat.Stalls = append(r.heartbeat.Stalls, outage.Mark{Kind: outage.Stalled, First: r.lastReport, At: elapsed})
 	}
-	out.Fault, r.lastReport = fault, elapsed
+	out.Fault = fault
+	r.lastReport = elapsed
 }
 
 // cut begins a report. With tallies, the report is a consistent cut: each arrival and each result is either in all of the
@@ -130,7 +137,8 @@ func (r *reporter) addShortage(out *observation.Report) {
 // Only the lateness of a buffered send follows later, when the send is written. Producers are blocked during the cut, so
 // cut must do no work per message.
 func (r *reporter) cut(tallies, closed bool) *observation.Report {
-	o, out := r.observer, new(observation.Report)
+	o := r.observer
+	out := new(observation.Report)
 	if tallies {
 		for _, mu := range r.recording {
 			mu.Lock()
@@ -139,11 +147,14 @@ func (r *reporter) cut(tallies, closed bool) *observation.Report {
 		o.recorder.Cut()
 		out.Scheduled = make([]int64, len(r.planned))
 		o.due.Each(func(_, group int, due *int64) {
-			out.Due, out.Scheduled[group], *due = append(out.Due, *due), out.Scheduled[group]+*due, 0
+			out.Due = append(out.Due, *due)
+			out.Scheduled[group] = out.Scheduled[group] + *due
+			*due = 0
 		})
 	}
 	if !r.journalEnded {
-		out.Journal, r.journalEnded = o.journal.Take(r.clock.Timestamp().UnixNano(), closed), closed
+		out.Journal = o.journal.Take(r.clock.Timestamp().UnixNano(), closed)
+		r.journalEnded = closed
 	}
 	out.Errors = r.errors.Next(&o.errors.Errors)
 	return out
@@ -152,7 +163,8 @@ func (r *reporter) cut(tallies, closed bool) *observation.Report {
 func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
 	out.Tallies = r.observer.recorder.Export(func(phase int, t *recorder.Tally) {
 		own := recorder.Tally{Used: true}
-		own.Hist[recorder.Lateness], own.Outcomes = t.Hist[recorder.Lateness], t.Outcomes
+		own.Hist[recorder.Lateness] = t.Hist[recorder.Lateness]
+		own.Outcomes = t.Outcomes
 		r.lateness.Add(&own)
 		if !r.clock.Phases[phase].Warmup {
 			r.measured.Add(&own)
@@ -168,7 +180,8 @@ func (r *reporter) addTallies(out *observation.Report, until time.Duration) {
 func (r *reporter) final() *observation.Final {
 	latenessOf := func(t *recorder.Tally) results.Latency { return t.Hist[recorder.Lateness].Latency(0) }
 	f := &observation.Final{Usage: r.usage.Generator(), Lateness: latenessOf(&r.measured), ClockStep: r.steps.Largest}
-	f.Usage.Lateness, f.Usage.Dropped = latenessOf(&r.lateness), r.lateness.Outcomes[driver.Dropped]
+	f.Usage.Lateness = latenessOf(&r.lateness)
+	f.Usage.Dropped = r.lateness.Outcomes[driver.Dropped]
 	if r.clock.IsReal() { // the machine cannot disturb a run in virtual time
 		f.Interference = r.usage.Interference()
 	}

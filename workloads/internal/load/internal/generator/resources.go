@@ -95,7 +95,8 @@ func (s *shortage) record(errno syscall.Errno, now time.Time) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.errno, s.last = errno, now
+	s.errno = errno
+	s.last = now
 }
 
 // describe returns the fault, or the zero message. The shortage is active until clients have had time to try again.

@@ -41,7 +41,8 @@ func (t *runtimeTuning) add(runs, sleepers int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.runs == 0 {
-		t.gc, t.procs = debug.SetGCPercent(400), runtime.GOMAXPROCS(0)
+		t.gc = debug.SetGCPercent(400)
+		t.procs = runtime.GOMAXPROCS(0)
 		if os.Getenv("GOGC") != "" { // respect the user's setting
 			debug.SetGCPercent(t.gc)
 		}

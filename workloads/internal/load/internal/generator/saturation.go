@@ -55,7 +55,9 @@ func (w *sendWindow) release(o driver.Outcome, sent, now time.Time) {
 	w.inFlight--
 	switch size := w.size; {
 	case o != driver.Acked && sent.After(w.failedAt):
-		w.size, w.failedAt, w.resizedAt = max(1, w.size*3/4), now, now
+		w.size = max(1, w.size*3/4)
+		w.failedAt = now
+		w.resizedAt = now
 	case o == driver.Acked && !sent.Before(w.resizedAt): // earlier sends show the effect of the old size
 		w.sum += now.Sub(sent)
 		w.results++
@@ -87,7 +89,9 @@ func (w *sendWindow) endRound(now time.Time) {
 		w.size = min(w.Max, w.size+w.size/4+1)
 	}
 	*limitedBy += w.results
-	w.results, w.sum, w.filled = 0, 0, false
+	w.results = 0
+	w.sum = 0
+	w.filled = false
 }
 
 // state returns the current latency, and whether even single sends fail.
@@ -107,7 +111,8 @@ func (p *pacer) saturate(k int) {
 	w := &sendWindow{wake: make(chan struct{}, 1), size: len(p.instances)}
 	w.Max = w.size * max(1, p.spec.MaxInFlight)
 	w.Phase, w.Group, p.windows = p.clock.Phases[k].Name, p.spec.Name, append(p.windows, w)
-	cpu, began := processCPU(), p.clock.Elapsed()
+	cpu := processCPU()
+	began := p.clock.Elapsed()
 	if p.clock.IsReal() {
 		defer func() {
 			w.CPU = (processCPU() - cpu).Seconds() / max(time.Millisecond, p.clock.Elapsed()-began).Seconds()

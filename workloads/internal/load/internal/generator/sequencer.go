@@ -40,7 +40,8 @@ func (o *sequencer) acquire(m *driver.Message) bool {
 		return false
 	}
 	if n := len(o.free); n > 0 {
-		c, o.free = o.free[n-1], o.free[:n-1]
+		c = o.free[n-1]
+		o.free = o.free[:n-1]
 	} else {
 		c = new(keyQueue)
 	}

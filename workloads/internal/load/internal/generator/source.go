@@ -163,7 +163,9 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *produ
 	if s.layout.Proxied && m.Transaction != driver.TxUnknown { // a proxy may discard the commit, and the broker then checks
 		m.Check = m.Transaction
 	}
-	m.Queue, m.FIFO, m.TopicIndex = -1, s.keyed && s.layout.Proxied, int32(i.nextTopic)
+	m.Queue = -1
+	m.FIFO = s.keyed && s.layout.Proxied
+	m.TopicIndex = int32(i.nextTopic)
 	if s.keyed {
 		hash := payload.KeyHash(m.Key)
 		m.Queue = int32(hash & math.MaxInt32) // the driver reduces it modulo the number of queues
@@ -174,7 +176,11 @@ func (s *source) fill(m *driver.Message, a arrival.Arrival, token any) (i *produ
 			i.nextTopic = 0
 		}
 	}
-	m.Topic, m.Producer, m.Sequence, m.Phase, m.Token = i.topics.Names[m.TopicIndex], i.number, i.sequence, a.Phase, token
+	m.Topic = i.topics.Names[m.TopicIndex]
+	m.Producer = i.number
+	m.Sequence = i.sequence
+	m.Phase = a.Phase
+	m.Token = token
 	i.sequence += int64(m.Messages())
 	payload.StampMessage(m, s.layout.Run, s.layout.DelayLevels)
 	if !m.DeliverAt.IsZero() {

@@ -25,7 +25,8 @@ func (l *Layout) ConsumerConfig(c *workloads.Consumer, guarded bool) driver.Cons
 		PullBatch: c.PullBatch, MaxReconsume: c.MaxReconsume, Invisible: c.Invisible,
 	}
 	if guarded {
-		cfg.Tags, cfg.FromLast = "*", false
+		cfg.Tags = "*"
+		cfg.FromLast = false
 	}
 	return cfg
 }

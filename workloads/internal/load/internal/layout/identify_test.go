@@ -35,7 +35,8 @@ func newDeliveryTest(size float64, change func(*driver.Message)) *deliveryTest {
 
 	m := &d.message
 	payload.NewGenerator(plan, 0).Fill(m, 0, 1)
-	m.Topic, m.TopicIndex = "ns%orders-1", 1
+	m.Topic = "ns%orders-1"
+	m.TopicIndex = 1
 	change(m)
 	payload.StampMessage(m, d.layout.Run, nil)
 
@@ -50,7 +51,8 @@ func newDeliveryTest(size float64, change func(*driver.Message)) *deliveryTest {
 
 // count delivers the message to a group twice, and returns the kind of violation that both deliveries have, or "".
 func (d *deliveryTest) count(t *testing.T, group int) string {
-	l, j := ledger.New(d.layout.LedgerConfig()), ledger.NewJournal(d.layout.LedgerConfig())
+	l := ledger.New(d.layout.LedgerConfig())
+	j := ledger.NewJournal(d.layout.LedgerConfig())
 	j.RecordSend(&d.message)
 	j.RecordResult(&d.message, &driver.Result{}, 0)
 	j.RecordDelivery(group, &d.received, 1)
@@ -75,7 +77,10 @@ func TestDeliveryIsComparedWithSend(t *testing.T) {
 	t.Parallel()
 	plain := func(*driver.Message) {}
 	fifo := func(m *driver.Message) { m.FIFO = true }
-	urgent := func(m *driver.Message) { m.HasPriority, m.Priority = true, 7 }
+	urgent := func(m *driver.Message) {
+		m.HasPriority = true
+		m.Priority = 7
+	}
 	properties := func(all ...string) func(*driver.Received) {
 		return func(r *driver.Received) {
 			byName := driver.PropertyMap[string]{}
@@ -140,9 +145,13 @@ func TestDeliveryIsComparedWithSubscription(t *testing.T) {
 func TestAlteredDeadLetterIsCorrupt(t *testing.T) {
 	t.Parallel()
 	for tag, want := range map[string]int64{"paid": 0, "new": 1} {
-		d := newDeliveryTest(100, func(m *driver.Message) { m.HasPriority, m.Priority = true, 7 })
+		d := newDeliveryTest(100, func(m *driver.Message) {
+			m.HasPriority = true
+			m.Priority = 7
+		})
 		r := &d.received
-		r.Topic, r.Priority = "%DLQ%paid", 0
+		r.Topic = "%DLQ%paid"
+		r.Priority = 0
 		r.Tag = tag
 
 		l := ledger.New(d.layout.LedgerConfig())

@@ -15,7 +15,8 @@ type TopicSet struct {
 }
 
 func (l *Layout) newTopicSets() map[string]*TopicSet {
-	plan, all := l.Plan, map[string]*TopicSet{}
+	plan := l.Plan
+	all := map[string]*TopicSet{}
 	add := func(topic string) {
 		if name, count := l.Name(topic), plan.TopicOf(topic).Count; all[topic] == nil {
 			all[topic] = &TopicSet{Name: name, Count: count, Names: workloads.TopicNames(name, count)}

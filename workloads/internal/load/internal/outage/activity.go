@@ -126,7 +126,8 @@ func (a *Activity) Take(out []Mark, now time.Duration) []Mark {
 		if 100*a.saturated >= saturatedPercent*beat {
 			a.marks = append(a.marks, Mark{Kind: Held, Subscriber: a.subscriber, First: a.lastBeat, At: now})
 		}
-		a.lastBeat, a.saturated = now, 0
+		a.lastBeat = now
+		a.saturated = 0
 	}
 
 	out = append(out, a.marks...)

@@ -140,7 +140,8 @@ func (s *subscriber) serve(f *feed, at time.Duration) {
 	}
 
 	p.to = at
-	gap, next := p.length(), p
+	gap := p.length()
+	next := p
 	if gap < limitFactor*Tick { // no rule can apply
 		f.silences = f.silences[:len(f.silences)-1]
 	} else {
@@ -176,12 +177,14 @@ func (s *subscriber) hold(during span) {
 	}
 
 	for n := len(s.held); n > 0 && s.held[n-1].to >= during.from; n-- {
-		during, s.held = during.join(s.held[n-1]), s.held[:n-1]
+		during = during.join(s.held[n-1])
+		s.held = s.held[:n-1]
 	}
 	s.held = append(s.held, during)
 
 	if len(s.held) > maxHeldSpans { // joining spans can only shorten an outage
-		s.held[1].from, s.held = s.held[0].from, s.held[1:]
+		s.held[1].from = s.held[0].from
+		s.held = s.held[1:]
 	}
 }
 
@@ -213,7 +216,8 @@ func (s *subscriber) trim(during span, endsWithDelivery bool) span {
 		return during
 	}
 
-	first, last := held[0], held[len(held)-1]
+	first := held[0]
+	last := held[len(held)-1]
 	pausedSoon := first.from-during.from < minLimit && first.length() >= minLimit
 	if first.from <= during.from || pausedSoon {
 		during.from = first.to
@@ -245,7 +249,8 @@ func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.
 	case refused.length() > 0 && waited.length() > 0 && waited.from-refused.to <= p.maxDeliveryGap():
 		o.span = refused.join(p.demand)
 	case hasWaited && waited.length() > refused.length():
-		o.span, ofSends = p.demand, sendOutage{}
+		o.span = p.demand
+		ofSends = sendOutage{}
 	case refused.length() > 0:
 		o.span = refused
 	default:
@@ -266,7 +271,8 @@ func (s *subscriber) outageIn(p *feedSilence, sends []sendOutage, observed time.
 		o.resolution = max(o.resolution, p.to-o.to)
 	}
 
-	o.group, o.silences = s.Group, []*feedSilence{p}
+	o.group = s.Group
+	o.silences = []*feedSilence{p}
 	return o, o.length() > 0
 }
 
@@ -286,7 +292,8 @@ func (s *subscriber) refusedIn(p *feedSilence, sends []sendOutage) (refused span
 			isUnusual := min(p.to, o.to+p.spacing)-p.from >= limitFactor*p.spacing || both.length() >= max(minLimit, p.spacing)
 			loadHadEnded := o.open && o.lastTried-p.from < limitFactor*p.spacing // sends only waited for their timeouts
 			if isReader && wasReady && isUnusual && !loadHadEnded {
-				refused, last = refused.join(both), o
+				refused = refused.join(both)
+				last = o
 			}
 		}
 	}
@@ -306,8 +313,10 @@ func joinOutages(all []deliveryOutage) (joined []deliveryOutage) {
 		}
 
 		sum := &joined[len(joined)-1]
-		sum.span, sum.resolution = sum.join(o.span), min(sum.resolution, o.resolution)
-		sum.open, sum.unrecovered = sum.open || o.open, sum.unrecovered || o.unrecovered
+		sum.span = sum.join(o.span)
+		sum.resolution = min(sum.resolution, o.resolution)
+		sum.open = sum.open || o.open
+		sum.unrecovered = sum.unrecovered || o.unrecovered
 		sum.silences = append(sum.silences, o.silences...)
 		if sum.group != o.group {
 			sum.group = ""
@@ -342,12 +351,14 @@ func (d *Detector) advanceConsumers(until time.Duration, sends map[string][]send
 		var reported progress
 		var lastEnd time.Duration
 		for _, p := range joined.silences {
-			reported, lastEnd = max(reported, p.reported), max(lastEnd, p.to)
+			reported = max(reported, p.reported)
+			lastEnd = max(lastEnd, p.to)
 		}
 
 		events = d.report(events, o, &reported, lastEnd != never || (until == never && !o.Open))
 		for _, p := range joined.silences {
-			p.reported, needed[p] = reported, !isFinal(lastEnd, until)
+			p.reported = reported
+			needed[p] = !isFinal(lastEnd, until)
 		}
 		if isFinal(lastEnd, until) {
 			d.keep(o)

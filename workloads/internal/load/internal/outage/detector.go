@@ -48,7 +48,9 @@ func (d *Detector) AddFault(broker string, at time.Duration) {
 // Add queues marks for Advance.
 func (d *Detector) Add(marks ...Mark) {
 	for _, m := range marks {
-		m.At, m.First, m.Last = m.At/Tick*Tick, m.First/Tick*Tick, m.Last/Tick*Tick
+		m.At = m.At / Tick * Tick
+		m.First = m.First / Tick * Tick
+		m.Last = m.Last / Tick * Tick
 		d.pending = append(d.pending, m)
 	}
 }
@@ -131,9 +133,11 @@ func (d *Detector) report(events []results.LiveEvent, o results.Outage, reported
 
 	switch {
 	case hasEnded && *reported < ended:
-		events, *reported = append(events, o.EndEvent()), ended
+		events = append(events, o.EndEvent())
+		*reported = ended
 	case *reported < begun:
-		events, *reported = append(events, o.BeginEvent()), begun
+		events = append(events, o.BeginEvent())
+		*reported = begun
 	}
 	return events
 }
@@ -207,7 +211,8 @@ func (d *Detector) apply(m Mark, lastSend time.Duration) {
 		d.addBroker(m.Broker, m.At)
 		find(d.sends, m.Broker).serve(m, lastSend)
 		d.hasAck = true
-		d.lastAck, d.lastSend = max(d.lastAck, m.At), max(d.lastSend, m.At)
+		d.lastAck = max(d.lastAck, m.At)
+		d.lastSend = max(d.lastSend, m.At)
 	case Delivered, Awaited, Held, Rebalanced, Rewound:
 		if m.Subscriber < len(d.subscribers) {
 			d.subscribers[m.Subscriber].apply(m)

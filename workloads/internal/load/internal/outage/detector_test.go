@@ -44,7 +44,8 @@ func (s *send) fail(from, to time.Duration, o driver.Outcome) {
 // freeze makes broker a hold its sends for a time.
 func (s *send) freeze(from, to time.Duration) {
 	if s.in(from, to) && s.broker == "a" {
-		s.ended, s.delivered = to, to
+		s.ended = to
+		s.delivered = to
 		s.fail(from, to-3*sec, driver.Timeout)
 	}
 }
@@ -66,7 +67,9 @@ type scenario struct {
 // run spreads the observations over three generators, which report every 100 ms.
 func (c scenario) run() (d *Detector, events []results.LiveEvent) {
 	var logs [3]Log
-	d, rounds, length := new(Detector), map[time.Duration][]func(*Log){}, cmp.Or(c.length, 30*sec)
+	d = new(Detector)
+	rounds := map[time.Duration][]func(*Log){}
+	length := cmp.Or(c.length, 30*sec)
 	d.AddSubscriber(Subscriber{Group: "c"})
 	d.AddSubscriber(Subscriber{Group: "other"})
 	if c.prepare != nil {
@@ -143,7 +146,8 @@ var scenarios = map[string]scenario{
 	"no route at the start": {change: func(s *send) {
 		s.broker = "a"
 		if s.in(0, sec) {
-			s.broker, s.outcome = results.Unattributed, driver.Unsent
+			s.broker = results.Unattributed
+			s.outcome = driver.Unsent
 		}
 	}, want: "pa 0+1000±10 ca 0+1000±10"},
 	"frozen between two bursts": {
@@ -198,7 +202,9 @@ var scenarios = map[string]scenario{
 		if s.in(9*sec, 10*sec) {
 			s.delivered = never
 		} else if s.in(10*sec, 15*sec) {
-			s.called, s.ended, s.delivered = 15*sec, 15*sec, 15020*ms
+			s.called = 15 * sec
+			s.ended = 15 * sec
+			s.delivered = 15020 * ms
 		}
 	}},
 	"brief flow control": {change: func(s *send) { s.fail(10*sec, 10500*ms, driver.Busy) }},
@@ -221,7 +227,9 @@ var scenarios = map[string]scenario{
 	}},
 	"the pacer stalls": {change: func(s *send) {
 		if s.in(10*sec, 15*sec) {
-			s.called, s.ended, s.delivered = 15*sec, 15*sec, 15020*ms
+			s.called = 15 * sec
+			s.ended = 15 * sec
+			s.delivered = 15020 * ms
 		}
 	}},
 	"the process stalls": {change: func(s *send) {

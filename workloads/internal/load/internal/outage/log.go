@@ -76,13 +76,15 @@ func (l *Log) Add(broker int, kind Kind, called, at time.Duration) {
 	for len(l.latest) <= broker {
 		l.latest = append(l.latest, [Stalled]int{})
 	}
-	latest, at := &l.latest[broker][kind], at/Tick*Tick
+	latest := &l.latest[broker][kind]
+	at = at / Tick * Tick
 	if *latest == 0 || l.marks[*latest-1].At != at {
 		l.marks = append(l.marks, Mark{Kind: kind, At: at, First: called, Last: called, index: broker})
 		*latest = len(l.marks)
 	}
 	m := &l.marks[*latest-1]
-	m.First, m.Last = min(m.First, called), max(m.Last, called)
+	m.First = min(m.First, called)
+	m.Last = max(m.Last, called)
 }
 
 // Take appends the marks to out, and empties the log.
@@ -111,7 +113,8 @@ func Merge(marks []Mark) []Mark {
 			out = append(out, m)
 		}
 		sum := &out[len(out)-1]
-		sum.First, sum.Last = min(sum.First, m.First), max(sum.Last, m.Last)
+		sum.First = min(sum.First, m.First)
+		sum.Last = max(sum.Last, m.Last)
 	}
 	return out
 }

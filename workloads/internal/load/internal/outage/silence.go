@@ -35,7 +35,8 @@ type tickCount struct {
 
 func (c *tickCount) add(at time.Duration) {
 	if !c.isFull() && (c.n == 0 || at > c.last) {
-		c.n, c.last = c.n+1, at
+		c.n = c.n + 1
+		c.last = at
 	}
 }
 
@@ -163,14 +164,17 @@ func (v *service) serve(m Mark, lastSend time.Duration) {
 	if gap <= 0 && v.served > 0 {
 		return
 	}
-	s.to, s.resumed, s.demand.to = m.At, m.First, lastSend
+	s.to = m.At
+	s.resumed = m.First
+	s.demand.to = lastSend
 	v.addWait(m)
 	if gap < limitFactor*Tick && !s.hasFailure { // no rule can apply
 		v.silences = v.silences[:len(v.silences)-1]
 	} else {
 		v.setLimit()
 	}
-	v.gaps[v.served%historyTicks], v.waits[v.served%historyTicks] = max(Tick, gap), m.At-m.First
+	v.gaps[v.served%historyTicks] = max(Tick, gap)
+	v.waits[v.served%historyTicks] = m.At - m.First
 	v.served++
 	v.silences = append(v.silences, newSilence(m.At))
 }
@@ -194,12 +198,14 @@ func median(ring [historyTicks]time.Duration, added int) time.Duration {
 
 // markHandoff applies rule 4 to a time in which the broker was disrupted.
 func (v *service) markHandoff(during span) {
-	longest, length := new(silence), time.Duration(-1)
+	longest := new(silence)
+	length := time.Duration(-1)
 	for i := range v.silences {
 		s := &v.silences[i]
 		isCandidate := s.to > during.from && (s.hasFailure || s.wasAwaited())
 		if isCandidate && min(s.to, during.to)-s.from > length {
-			longest, length = s, min(s.to, during.to)-s.from
+			longest = s
+			length = min(s.to, during.to) - s.from
 		}
 	}
 	longest.isHandoff = true

@@ -54,7 +54,8 @@ func (t *brokerTable) find(name string) broker {
 	if known[name].index == 0 && len(known) < firstNamed+results.MaxBrokers {
 		b := broker{strings.Clone(name), len(t.names)}
 		next := maps.Clone(known)
-		next[b.name], t.names = b, append(t.names, b.name)
+		next[b.name] = b
+		t.names = append(t.names, b.name)
 		t.known.Store(&next)
 	}
 	t.mu.Unlock()

@@ -12,7 +12,8 @@ import (
 // Any number of brokers takes a bounded number of tallies, loses no sample, and is recorded without allocation.
 func TestBrokersAreBounded(t *testing.T) {
 	const extra = 10
-	r, now := New(1, 1, 1, 1), time.Now()
+	r := New(1, 1, 1, 1)
+	now := time.Now()
 	m := &driver.Message{Intended: now, Called: now}
 	var all []driver.Result
 	for i := range results.MaxBrokers + extra {

@@ -61,7 +61,8 @@ func (c *ErrorCount) merge(other *ErrorCount, own func(string) string) {
 	if other.Last.After(c.Last) {
 		c.Last = other.Last
 	}
-	c.Count, c.Rejected = c.Count+other.Count, c.Rejected+other.Rejected
+	c.Count = c.Count + other.Count
+	c.Rejected = c.Rejected + other.Rejected
 }
 
 // Errors counts all failed requests of a run's clients. The verdict, the table of rejections, the timeline, the live
@@ -86,18 +87,22 @@ func (e *Errors) Merge(c ErrorCount) ErrorCount {
 	defer e.mu.Unlock()
 	i, known := e.index[c.ErrorKey]
 	if !known && c.Code != 0 && e.coded[c.Op] == maxRejectionKinds {
-		c.Code, c.Kind = 0, otherKind
+		c.Code = 0
+		c.Kind = otherKind
 		i, known = e.index[c.ErrorKey]
 	}
 	if !known {
 		if e.index == nil {
-			e.index, e.coded = map[ErrorKey]int{}, map[driver.Op]int{}
+			e.index = map[ErrorKey]int{}
+			e.coded = map[driver.Op]int{}
 		}
 		if c.Code != 0 {
 			e.coded[c.Op]++
 		}
-		i, c.Kind = len(e.counts), strings.Clone(c.Kind)
-		e.index[c.ErrorKey], e.counts = i, append(e.counts, ErrorCount{ErrorKey: c.ErrorKey})
+		i = len(e.counts)
+		c.Kind = strings.Clone(c.Kind)
+		e.index[c.ErrorKey] = i
+		e.counts = append(e.counts, ErrorCount{ErrorKey: c.ErrorKey})
 	}
 	e.counts[i].merge(&c, func(text string) string { return strings.Clone(cleanRemark(text)) })
 	return e.counts[i]
@@ -118,7 +123,8 @@ func (c *ErrorCursor) Next(e *Errors) (added []ErrorCount) {
 	totals := e.Totals()
 	for i, n := range totals {
 		if i < len(c.seen) {
-			n.Count, n.Rejected = n.Count-c.seen[i].Count, n.Rejected-c.seen[i].Rejected
+			n.Count = n.Count - c.seen[i].Count
+			n.Rejected = n.Rejected - c.seen[i].Rejected
 		}
 		if n.Count > 0 {
 			added = append(added, n)

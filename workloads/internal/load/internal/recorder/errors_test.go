@@ -18,7 +18,8 @@ func TestMergeClientErrors(t *testing.T) {
 		c.Merge(k)
 	}
 	want := []ErrorCount{kind("a", 10, 30), kind("b", 50, 60)}
-	want[0].Count, want[1].Count = 2, 2
+	want[0].Count = 2
+	want[1].Count = 2
 	if !slices.Equal(c.Totals(), want) {
 		t.Errorf("%+v", c.Totals())
 	}

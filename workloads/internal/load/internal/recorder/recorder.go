@@ -108,7 +108,8 @@ func New(stripes, phases, producers, streams int) *Recorder {
 	for range stripes + producers {
 		r.all = append(r.all, newStripe(phases, streams, brokers))
 	}
-	r.stripes, r.pacers = r.all[:stripes], r.all[stripes:]
+	r.stripes = r.all[:stripes]
+	r.pacers = r.all[stripes:]
 	return r
 }
 
@@ -164,7 +165,9 @@ func (l Lane) RecordDrop(phase, n int, due time.Duration, late bool) {
 // RecordResult records the outcome of a send, which became known at now, in phase completedIn. The outcome counts for each
 // message of a batch.
 func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, completedIn int) {
-	latency, service, n := now.Sub(m.Intended), now.Sub(m.Called), int64(m.Messages())
+	latency := now.Sub(m.Intended)
+	service := now.Sub(m.Called)
+	n := int64(m.Messages())
 	l.stripe.mu.Lock()
 	defer l.stripe.mu.Unlock()
 	broker := l.stripe.indexOf(r.Broker)
@@ -199,7 +202,8 @@ func (l Lane) RecordResult(m *driver.Message, r *driver.Result, now time.Time, c
 	t.AckedBytes += bytes
 	t.Sends++
 	c := l.completions(t, m.Phase, completedIn, broker)
-	c.Acked, c.Bytes = c.Acked+n, c.Bytes+bytes
+	c.Acked = c.Acked + n
+	c.Bytes = c.Bytes + bytes
 	if m.Request {
 		t.Record(ReplyLatency, latency, n)
 		t.Record(ReplyService, service, n)
@@ -231,13 +235,17 @@ func (l Lane) RecordDelivery(phase, completedIn int, r *ledger.FirstDelivery) {
 		}
 	}
 	l.stripe.mu.Lock()
-	broker, bytes := l.stripe.indexOf(r.Broker), int64(r.Bytes)
+	broker := l.stripe.indexOf(r.Broker)
+	bytes := int64(r.Bytes)
 	t := l.stripe.tally(phase, l.stream, broker)
 	c := l.completions(t, phase, completedIn, broker)
-	t.Received, t.ReceivedBytes = t.Received+1, t.ReceivedBytes+bytes
-	c.Received, c.ReceivedBytes = c.Received+1, c.ReceivedBytes+bytes
+	t.Received = t.Received + 1
+	t.ReceivedBytes = t.ReceivedBytes + bytes
+	c.Received = c.Received + 1
+	c.ReceivedBytes = c.ReceivedBytes + bytes
 	if r.Untimed {
-		t.Used, t.Untimed = true, t.Untimed+1
+		t.Used = true
+		t.Untimed = t.Untimed + 1
 	} else {
 		t.Record(m, d, 1)
 	}

@@ -28,7 +28,8 @@ func collected(r *Recorder, phases, streams int) *Grid[Tally] {
 func TestHistogramMatchesHDR(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
-	want, halves := results.NewHistogram(), [2]Histogram{}
+	want := results.NewHistogram()
+	halves := [2]Histogram{}
 	values := []int64{0, 1, 1023, 1024, 2047, 2048, 2049, 4095, 4096, maxMicros - 1, maxMicros}
 	for range 20_000 {
 		values = append(values, random.Int64N(1<<(1+random.IntN(32)))%(maxMicros+1))
@@ -96,7 +97,8 @@ func TestRequestsAndDelays(t *testing.T) {
 	in.RecordDelivery(0, 0, &ledger.FirstDelivery{Bytes: 10, Latency: -3 * time.Millisecond, Delayed: true})
 	in.RecordDelivery(0, 0, &ledger.FirstDelivery{Bytes: 10, Latency: 7 * time.Millisecond})
 	f := collected(r, 1, 2)
-	sent, got := f.At(0, 0), f.At(0, 1)
+	sent := f.At(0, 0)
+	got := f.At(0, 1)
 	if sent.Hist[ReplyLatency].Max() != 5003 || sent.Hist[ReplyService].Count() != 1 || sent.Hist[SendLatency] != nil || sent.Hist[SendError].Count() != 1 {
 		t.Errorf("requests: %d replies up to %d µs", sent.Hist[ReplyLatency].Count(), sent.Hist[ReplyLatency].Max())
 	}
@@ -113,7 +115,8 @@ func TestRecordingAllocatesNothing(t *testing.T) {
 	r := New(1, 2, 1, 2)
 	now := time.Now()
 	m := &driver.Message{Intended: now.Add(-3 * time.Millisecond), Called: now.Add(-2 * time.Millisecond)}
-	acked, busy := &driver.Result{}, &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[TIMEOUT_CLEAN_QUEUE]broker busy"}
+	acked := &driver.Result{}
+	busy := &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[TIMEOUT_CLEAN_QUEUE]broker busy"}
 	one := func() {
 		r.PacerLane(0).RecordLateness(1, time.Millisecond, 1)
 		r.Lane(0, 0).RecordResult(m, acked, now, 1)
@@ -131,7 +134,8 @@ func TestRecordingAllocatesNothing(t *testing.T) {
 // that of the current one does not grow.
 func TestRecorderFreesEndedPhases(t *testing.T) {
 	const phases = 200
-	r, totals := New(8, phases, 0, 1), NewGrid[Tally](phases, 1)
+	r := New(8, phases, 0, 1)
+	totals := NewGrid[Tally](phases, 1)
 	take := func(phase, stream int, _ string, t *Tally) { totals.At(phase, stream).Add(t) }
 	alive := func() (n int) {
 		for _, s := range r.stripes {
@@ -222,7 +226,8 @@ func TestCollectLosesNothing(t *testing.T) {
 			got.Outcomes[driver.Acked], got.Outcomes[driver.Rejected], got.Outcomes[driver.Dropped], got.codes[14],
 			got.Hist[SendLatency].Count(), got.Hist[SendError].Count(), got.AckedBytes,
 		}
-		acked, fifth := int64(workers*each*3/5), int64(workers*each/5)
+		acked := int64(workers * each * 3 / 5)
+		fifth := int64(workers * each / 5)
 		if d := cmp.Diff([]int64{acked, fifth, fifth, fifth, acked, fifth, 10 * acked}, counts); d != "" {
 			t.Errorf("(-want +got):\n%s", d)
 		}
@@ -233,7 +238,9 @@ func TestCollectLosesNothing(t *testing.T) {
 // time of a send, and the receiving of it.
 func BenchmarkRecord(b *testing.B) {
 	r := New(4, 2, 1, 2)
-	pacer, sender, receiver := r.PacerLane(0), r.Lane(0, 0), r.Lane(1, 1)
+	pacer := r.PacerLane(0)
+	sender := r.Lane(0, 0)
+	receiver := r.Lane(1, 1)
 	now := time.Now()
 	m := &driver.Message{Intended: now.Add(-3 * time.Millisecond), Called: now.Add(-2 * time.Millisecond), Body: make([]byte, 1024)}
 	got := &ledger.FirstDelivery{Broker: "broker-a", Bytes: len(m.Body)}
@@ -241,7 +248,8 @@ func BenchmarkRecord(b *testing.B) {
 	for i := range spread {
 		spread[i].Broker = fmt.Sprint("broker-", i)
 	}
-	acked, rejected := &driver.Result{Broker: "broker-a"}, &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[TIMEOUT_CLEAN_QUEUE]broker busy"}
+	acked := &driver.Result{Broker: "broker-a"}
+	rejected := &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[TIMEOUT_CLEAN_QUEUE]broker busy"}
 	for name, f := range map[string]func(i int64){
 		"send": func(i int64) {
 			pacer.RecordLateness(0, time.Duration(i%5000)*1000, 1)

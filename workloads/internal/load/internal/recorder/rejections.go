@@ -43,7 +43,8 @@ func RejectionsByLabel(counts []ErrorCount) (out map[string]int64) {
 func ListRejections(counts []ErrorCount, p driver.Protocol, start time.Time) []results.Rejection {
 	out := []results.Rejection{}
 	for _, c := range GroupErrors(counts, byRejection) {
-		name, e := CodeName(p, c.Code), explain(p, c.ErrorKey)
+		name := CodeName(p, c.Code)
+		e := explain(p, c.ErrorKey)
 		if c.ErrorKey == overflow {
 			name = otherKind
 		}

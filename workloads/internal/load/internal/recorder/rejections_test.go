@@ -56,7 +56,10 @@ func TestRejections(t *testing.T) {
 		if got[i].Meaning == "" || got[i].Setting == "" || got[i].Help == "" || got[i].Explanation == "" {
 			t.Errorf("not explained: %+v", got[i])
 		}
-		got[i].Meaning, got[i].Setting, got[i].Help, got[i].Explanation = "", "", "", ""
+		got[i].Meaning = ""
+		got[i].Setting = ""
+		got[i].Help = ""
+		got[i].Explanation = ""
 	}
 	if diff := cmp.Diff([]results.Rejection{
 		{Code: 2, Name: "SYSTEM_BUSY", Kind: "[TIMEOUT_CLEAN_QUEUE]", Remark: busy(201), Count: 5, First: 2000, Last: 3000},

@@ -244,7 +244,8 @@ func (h *Histogram) record(micros, n int64) {
 	page, slot := 0, micros
 	if micros >= pageCounts {
 		shift := bits.Len64(uint64(micros)) - countBits - 1
-		page, slot = shift+1, micros>>shift-pageCounts
+		page = shift + 1
+		slot = micros>>shift - pageCounts
 	}
 	h.page(page)[slot%pageCounts] += n
 }

@@ -39,11 +39,13 @@ func (r *Recorder) Export(visit func(phase int, t *Tally)) (b []byte) {
 // Import adds the result of Export, from a recorder with the same phases and streams, to what Collect returns next.
 // It is safe for concurrent use.
 func (r *Recorder) Import(b []byte) error {
-	s, in := r.stripes[0], decoder{rest: b}
+	s := r.stripes[0]
+	in := decoder{rest: b}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(in.rest) > 0 {
-		phase, stream := in.index(len(s.current.cells)/max(1, s.current.groups)), in.index(s.current.groups)
+		phase := in.index(len(s.current.cells) / max(1, s.current.groups))
+		stream := in.index(s.current.groups)
 		broker := string(in.bytes(in.number()))
 		if in.err != nil {
 			break
@@ -94,12 +96,14 @@ func (h *Histogram) appendTo(b []byte) []byte {
 		pairs = pairs[:0]
 		for slot, last := 0, 0; page != nil && slot < pageCounts; slot++ {
 			for n := page[slot]; n > 0; {
-				step, count := min(slot-last, math.MaxUint8), min(n, math.MaxUint8)
+				step := min(slot-last, math.MaxUint8)
+				count := min(n, math.MaxUint8)
 				last += step
 				if last < slot {
 					count = 0
 				}
-				pairs, n = append(pairs, byte(step), byte(count)), n-count
+				pairs = append(pairs, byte(step), byte(count))
+				n = n - count
 			}
 		}
 		b = append(appendNumbers(b, int64(len(pairs))), pairs...)
@@ -113,7 +117,10 @@ type decoder struct {
 	err  error
 }
 
-func (d *decoder) fail() { d.rest, d.err = nil, errMalformed }
+func (d *decoder) fail() {
+	d.rest = nil
+	d.err = errMalformed
+}
 
 func (d *decoder) number() int64 {
 	n, size := binary.Varint(d.rest)
@@ -140,7 +147,8 @@ func (d *decoder) bytes(n int64) (b []byte) {
 		d.fail()
 		return nil
 	}
-	b, d.rest = d.rest[:n], d.rest[n:]
+	b = d.rest[:n]
+	d.rest = d.rest[n:]
 	return b
 }
 
@@ -158,7 +166,8 @@ func (d *decoder) addHistogram(to **Histogram) {
 		if len(pairs) == 0 {
 			continue
 		}
-		page, slot := (*to).page(i), uint(0)
+		page := (*to).page(i)
+		slot := uint(0)
 		for k := 1; k < len(pairs); k += 2 {
 			slot += uint(pairs[k-1])
 			page[slot%pageCounts] += int64(pairs[k])

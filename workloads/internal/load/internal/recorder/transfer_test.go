@@ -17,7 +17,8 @@ func TestExportAndImport(t *testing.T) {
 	record := func(r *Recorder) {
 		begin := time.Unix(1, 0)
 		for i, d := range []time.Duration{-1, 0, 255e3, 511e3, 1023e3, 1024e3, time.Second, 100 * time.Hour} {
-			lane, m := r.Lane(i, 0), driver.Message{Phase: i % 2, Intended: begin, Called: begin, Body: make([]byte, i)}
+			lane := r.Lane(i, 0)
+			m := driver.Message{Phase: i % 2, Intended: begin, Called: begin, Body: make([]byte, i)}
 			lane.RecordLateness(1, d, 1+i*255)
 			lane.RecordResult(&m, &driver.Result{Broker: "broker-a"}, begin.Add(d), 1)
 			lane.RecordResult(&m, &driver.Result{Outcome: driver.Rejected, Code: int32(i - 1)}, begin.Add(d), 1)
@@ -38,7 +39,9 @@ func TestExportAndImport(t *testing.T) {
 		})
 		return all
 	}
-	single, generator, coordinator := New(3, 2, 1, 2), New(3, 2, 1, 2), New(1, 2, 1, 2)
+	single := New(3, 2, 1, 2)
+	generator := New(3, 2, 1, 2)
+	coordinator := New(1, 2, 1, 2)
 	var exported []byte
 	for range 2 {
 		record(single)
