@@ -157,7 +157,7 @@ func TestNodesComeBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		left.Store(unknown)
-		if err := c.Stop(ctx); err != nil || left.Load() >= 0 && ctx.Err() == nil {
+		if err := c.Stop(ctx); err != nil || (left.Load() >= 0 && ctx.Err() == nil) {
 			t.Errorf("stopped while %d more responses lack the broker: %v", left.Load(), err)
 		}
 	}

@@ -124,7 +124,7 @@ func CheckFaultFields(f faults.Fault) error {
 	case !slices.Contains([]faults.Damage{"", faults.BitFlip, faults.Truncate, faults.Delete}, f.Damage):
 		return i18n.Errorf("%s: the damage must be bitflip, truncate or delete, not %q", f.Action, f.Damage)
 	}
-	if _, err := path.Match(f.Files, ""); err != nil || f.Files != "" && !fs.ValidPath(f.Files) {
+	if _, err := path.Match(f.Files, ""); err != nil || (f.Files != "" && !fs.ValidPath(f.Files)) {
 		return i18n.Errorf("%s: %q is not a path or pattern within the node's data directory, such as store/config/*.json", f.Action, f.Files)
 	}
 	return nil
@@ -142,7 +142,7 @@ func (p *Profile) CheckFault(f faults.Fault) error {
 		return i18n.Errorf("%s: only RocketMQ's brokers have a commit log: name the files to damage", f)
 	}
 	for i, name := range append([]string{f.Target}, f.Peers...) {
-		if name == "" || faults.SelectsAll(f.Target) || i > 0 && name == faults.Clients {
+		if name == "" || faults.SelectsAll(f.Target) || (i > 0 && name == faults.Clients) {
 			continue
 		}
 		if err := p.checkFaultTarget(name); err != nil {

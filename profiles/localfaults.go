@@ -28,7 +28,7 @@ func (c *localCluster) createSandboxes() (err error) {
 	for _, s := range c.slots {
 		isBroker := s.spec.Role == RoleBroker
 		opt := chaos.Options{Network: network, SlowDisk: isBroker && slices.Contains(c.opt.Faults, faults.SlowDisk)}
-		if powerCut || isBroker && slices.Contains(c.opt.Faults, faults.FullDisk) {
+		if powerCut || (isBroker && slices.Contains(c.opt.Faults, faults.FullDisk)) {
 			opt.DiskDir = s.Dir
 		}
 		if opt == (chaos.Options{}) {
@@ -76,7 +76,7 @@ func (c *localCluster) relayPorts(s *nodeSlot, p *nodeProcess, mainPort int, sta
 			}
 		}
 		proxyPort := mainPort + s.portOffsets[len(s.portOffsets)-1] // a proxy has the last two
-		if listening[mainPort] && (!s.spec.IsProxy() || listening[proxyPort-1] && listening[proxyPort]) && !isClosed(p.reachable) {
+		if listening[mainPort] && (!s.spec.IsProxy() || (listening[proxyPort-1] && listening[proxyPort])) && !isClosed(p.reachable) {
 			close(p.reachable)
 		}
 		interval := pollInterval(start, time.Second)

@@ -24,7 +24,7 @@ func (p *Profile) HasPods() bool { return p.Pods.Selector != "" }
 // selector such as "!canary" matches nearly every pod.
 func (p *Profile) SetPodSelector(selector string) error {
 	requiresLabel := func(term string) bool {
-		return strings.Contains(term, "=") && !strings.Contains(term, "!") || strings.Contains(term, " in ")
+		return (strings.Contains(term, "=") && !strings.Contains(term, "!")) || strings.Contains(term, " in ")
 	}
 	if !slices.ContainsFunc(strings.Split(selector, ","), requiresLabel) {
 		return i18n.Errorf("the selector %q could match any pod: name a label and its value, such as app=rocketmq", selector)

@@ -312,7 +312,7 @@ func TestCheckFault(t *testing.T) {
 		{faults.Fault{Action: faults.Kill, Target: "broker-a-1", For: -1}, "below 0"},
 	} {
 		err := p.CheckFault(tt.f)
-		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+		if (err == nil) != (tt.want == "") || (err != nil && !strings.Contains(err.Error(), tt.want)) {
 			t.Errorf("%+v: %v, want %q", tt.f, err, tt.want)
 		}
 	}

@@ -107,7 +107,7 @@ func headerKeys(s *source) map[string]map[string]bool {
 			key, _, _ := strings.Cut(tag.Get("field"), ",")
 			keys[key] = true
 		})
-		if len(keys) > 1 || !keys[""] && len(keys) > 0 {
+		if len(keys) > 1 || (!keys[""] && len(keys) > 0) {
 			all[strings.ToLower(strings.TrimSuffix(name, "RequestHeader"))] = keys
 		}
 	}

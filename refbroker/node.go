@@ -271,7 +271,7 @@ func (c *Cluster) applyAdvertise(own *broker.Config) error {
 	if err == nil && u.Port() != "" {
 		own.AdvertisedPort, err = strconv.Atoi(u.Port())
 	}
-	if err != nil || u.Host != c.cfg.Advertise || u.Hostname() == "" || strings.Contains(u.Hostname(), ":") && u.Host[0] != '[' {
+	if err != nil || u.Host != c.cfg.Advertise || u.Hostname() == "" || (strings.Contains(u.Hostname(), ":") && u.Host[0] != '[') {
 		return fmt.Errorf("the advertised address is %q, want host or host:port, with an IPv6 address in brackets", c.cfg.Advertise)
 	}
 	if ip, _ := netip.ParseAddr(u.Hostname()); ip.IsUnspecified() {

@@ -27,7 +27,7 @@ func popUntil(t *testing.T, c *refbroker.Cluster, handle func(m *protocol.Messag
 	}
 	for end := false; !end; {
 		resp, err := client.Invoke(t.Context(), master.Addr, pop)
-		if err != nil || resp.Status != protocol.RespSuccess && resp.Status != protocol.RespPollingTimeout {
+		if err != nil || (resp.Status != protocol.RespSuccess && resp.Status != protocol.RespPollingTimeout) {
 			t.Fatalf("pop: %v %+v", err, resp)
 		}
 		var h protocol.PopMessageResponseHeader

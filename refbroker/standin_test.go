@@ -64,7 +64,7 @@ func TestAutoCreateLimits(t *testing.T) {
 	check := func(topic string, want bool) {
 		t.Helper()
 		_, err := names.Route(t.Context(), topic)
-		if got := err == nil; got != want || !got && !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
+		if got := err == nil; got != want || (!got && !protocol.IsResponseError(err, protocol.RespTopicNotExist)) {
 			t.Errorf("route of %q: %v, want a route: %t", topic, err, want)
 		}
 	}

@@ -127,7 +127,7 @@ func (g runReport) finish(c *chart.Chart, unit chart.Unit) *chart.Chart {
 	hidden := false
 	for i := range c.Series {
 		s := &c.Series[i]
-		hidden = slices.Contains(g.hidden, s.Label) || s.Label == "" && hidden
+		hidden = slices.Contains(g.hidden, s.Label) || (s.Label == "" && hidden)
 		if hidden {
 			s.Hidden = true
 			s.Points = nil

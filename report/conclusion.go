@@ -260,7 +260,7 @@ func latenessConclusion(l locale.Language, run *results.Run) Conclusion {
 		if o == nil || o.Latency.Count == 0 {
 			continue
 		}
-		if late.Count == 0 || !p.Warmup && (phase.Warmup || o.Latency.Count > late.Count) {
+		if late.Count == 0 || (!p.Warmup && (phase.Warmup || o.Latency.Count > late.Count)) {
 			phase, late = p, &o.Latency
 		}
 	}

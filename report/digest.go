@@ -191,7 +191,7 @@ func ledgerLines(rec *results.Record, o tty.Options) []string {
 		return tty.Wrap(lines[0], o.Columns())
 	}
 	second := l.Sprintf("Deliveries: %s", deliveries)
-	copied := len(sum.Groups) > 1 || known && sum.Groups[0].Expected > sum.Sent
+	copied := len(sum.Groups) > 1 || (known && sum.Groups[0].Expected > sum.Sent)
 	if len(sum.Groups) > 1 { // each group gets its own copy, so more can be received than was sent
 		second = l.Sprintf("Deliveries, summed over %d groups: %s", len(sum.Groups), deliveries)
 	} else if copied { // only a broadcast makes one group expect more than was sent

@@ -18,7 +18,7 @@ var fileSignatures = [][]byte{[]byte("<!-- rmqbench gate -->"), []byte("<!-- rmq
 // so that now may overwrite old.
 func SameKind(old, now []byte) bool {
 	const head = 200 // leaves room for an XML declaration
-	return IsGeneratedPage(old) && IsGeneratedPage(now) || slices.ContainsFunc(fileSignatures, func(mark []byte) bool {
+	return (IsGeneratedPage(old) && IsGeneratedPage(now)) || slices.ContainsFunc(fileSignatures, func(mark []byte) bool {
 		return bytes.Contains(old[:min(len(old), head)], mark) && bytes.Contains(now[:min(len(now), head)], mark)
 	})
 }

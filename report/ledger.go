@@ -198,7 +198,7 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 	}
 	for _, metric := range groupCounts {
 		always := metric == "received" || metric == "lost" || metric == "duplicated" ||
-			metric == "outOfOrder" && rec.Run.Coverage("", metric) == results.Checked
+			(metric == "outOfOrder" && rec.Run.Coverage("", metric) == results.Checked)
 		if !always &&
 			!slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool {
 				n, _ := sum.Value(g.Name, metric)

@@ -211,7 +211,7 @@ func (g runReport) markers(outages []outage) []chart.Marker {
 	for e := range g.liveEvents {
 		if e.Kind == results.LiveUndone {
 			back(e.Subject, e.AtMillis)
-		} else if e.Kind == results.LiveFault || e.Kind == results.LiveAction && len(all) < maxEvents {
+		} else if e.Kind == results.LiveFault || (e.Kind == results.LiveAction && len(all) < maxEvents) {
 			add(e.Action, eventName(g.Lang, results.Event{What: e.Action, Target: e.Subject}), seconds(e.AtMillis))
 		}
 	}

@@ -79,7 +79,7 @@ func archiveFile(t *tar.Writer, from, name string) error {
 	}
 	var body io.Reader = f
 	size := info.Size()
-	if ext := path.Ext(name); ext == ".conf" || ext == ".json" && path.Base(path.Dir(name)) == "nodes" {
+	if ext := path.Ext(name); ext == ".conf" || (ext == ".json" && path.Base(path.Dir(name)) == "nodes") {
 		text, err := io.ReadAll(f)
 		if err != nil {
 			return err

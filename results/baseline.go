@@ -103,7 +103,7 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 		b.Runs = append(b.Runs, BaselineRun{ID: r.Run.ID, Started: r.Run.Started.UTC().Truncate(time.Second), Commit: r.Run.Tool.Commit})
 		r.AddPercentiles(named...)
 		for _, m := range r.Metrics() {
-			wanted := isGated(m) && r.Run.isInformative(m) || slices.Contains(named, m.Name)
+			wanted := (isGated(m) && r.Run.isInformative(m)) || slices.Contains(named, m.Name)
 			if !wanted || math.IsInf(m.Value, 1) { // JSON cannot represent infinity
 				continue
 			}
@@ -164,7 +164,7 @@ func BaselineOf(run *Run) *Baseline {
 // less sensitive.
 func isGated(m Metric) bool {
 	d := m.Def()
-	if d.IsLatency() && m.Suffix != "p50" && m.Suffix != "p99" || d.Has(ByGroup) && m.Group != "" {
+	if (d.IsLatency() && m.Suffix != "p50" && m.Suffix != "p99") || (d.Has(ByGroup) && m.Group != "") {
 		return false
 	}
 	return d.Has(Gated) && m.Broker == ""

@@ -262,7 +262,7 @@ func cgroupLimitsAt(root fs.FS, kind, dir string) (cpus float64, memory int64) {
 
 // tighterLimit returns the lower of two limits, where 0 means none.
 func tighterLimit[T int64 | float64](a, b T) T {
-	if a <= 0 || b > 0 && b < a {
+	if a <= 0 || (b > 0 && b < a) {
 		return max(0, b)
 	}
 	return a

@@ -326,7 +326,7 @@ type Timing struct {
 func (p *Phase) TimedOperations(yield func(*Operation, Timing) bool) {
 	for o := range p.allOperations {
 		for _, m := range Timings {
-			if m.Operation != o.Name || o.Broker != "" && m.From != FromIntended {
+			if m.Operation != o.Name || (o.Broker != "" && m.From != FromIntended) {
 				continue
 			}
 			m.Log = BrokerLog(m.Log, o.Broker)

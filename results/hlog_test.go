@@ -176,7 +176,7 @@ func TestReadLogErrors(t *testing.T) {
 			n++
 			return nil
 		}))
-		if n != c.whole || (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
+		if n != c.whole || (err == nil) != (c.err == "") || (err != nil && !strings.Contains(err.Error(), c.err)) {
 			t.Errorf("%s: %d intervals, %v", c.name, n, err)
 		}
 	}

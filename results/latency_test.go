@@ -53,7 +53,7 @@ func TestAnyPercentile(t *testing.T) {
 		"p99.95": none, "p0": none, "p101": none, "p99.0": none, "p095": none, "p1e1": none,
 	} {
 		l := LatencyOfDue(h, 10, name)
-		if v, ok := l.Value(name); ok != (want != none) || ok && v != want {
+		if v, ok := l.Value(name); ok != (want != none) || (ok && v != want) {
 			t.Errorf("%s is %v, %v; want %v", name, v, ok, want)
 		}
 	}

@@ -376,7 +376,7 @@ func (r *Run) Coverage(group, metric string) Coverage {
 	}
 	groups := slices.DeleteFunc(slices.Clone(l.Groups), func(g GroupLedger) bool { return group != "" && g.Name != group })
 	switch {
-	case l.ConsumesOnly && (!slices.Contains(ConsumerOnlyCounts, metric) || metric == KindCorrupt && l.Identified+l.Corrupt == 0):
+	case l.ConsumesOnly && (!slices.Contains(ConsumerOnlyCounts, metric) || (metric == KindCorrupt && l.Identified+l.Corrupt == 0)):
 		return NotChecked
 	case slices.Contains([]string{"sent", "acked", "failed", "unknown", "rolledBack", "resent", "unchecked"}, metric):
 		return Checked
@@ -450,7 +450,7 @@ func (l *Ledger) Unaccounted(group string) int64 {
 // messages were due.
 func (r *Run) CannotTellEarly() bool {
 	return r.Profile.Unknown.DelayLevels ||
-		r.Profile.Unknown.Clock && r.hasOperation(func(o Operation) bool { return o.Name == OpDelivery && o.Count > o.Latency.Count })
+		(r.Profile.Unknown.Clock && r.hasOperation(func(o Operation) bool { return o.Name == OpDelivery && o.Count > o.Latency.Count }))
 }
 
 // NeedsAdmin reports whether a count of the ledger was not measured because the run was client-only.

@@ -171,7 +171,7 @@ func (o *Operation) SendRate() float64 { return o.Rate * float64(o.Sends) / floa
 // ByteRate returns the throughput in bytes of uncompressed bodies per second. ok is false if the bytes were not
 // counted, as for replies.
 func (o *Operation) ByteRate() (v float64, ok bool) {
-	counted := o.CompletedBytes > 0 || o.Rate == 0 && (o.Name == OpSend && !o.IsOneWay() || o.Name == OpReceive)
+	counted := o.CompletedBytes > 0 || (o.Rate == 0 && ((o.Name == OpSend && !o.IsOneWay()) || o.Name == OpReceive))
 	return o.Rate * float64(o.CompletedBytes) / float64(max(1, o.Completed)), counted
 }
 
@@ -182,7 +182,7 @@ func (o *Operation) ByteRate() (v float64, ok bool) {
 func (r *Run) MissingShare(op, phase, group string) (share float64, ok bool) {
 	var missing, expected int64
 	for i := range r.Phases {
-		if p := &r.Phases[i]; p.Name == phase || phase == "" && !p.Warmup {
+		if p := &r.Phases[i]; p.Name == phase || (phase == "" && !p.Warmup) {
 			m, e := p.Missing(op, group)
 			missing = missing + m
 			expected = expected + e
@@ -196,7 +196,7 @@ func (r *Run) MissingShare(op, phase, group string) (share float64, ok bool) {
 func (p *Phase) Missing(op, group string) (missing, expected int64) {
 	each := group == "" && slices.ContainsFunc(p.Operations, func(o Operation) bool { return o.Name == op && o.Group != "" })
 	for _, o := range p.Operations {
-		if o.Name == op && o.Planned > 0 && (each && o.Group != "" || !each && o.Group == group) {
+		if o.Name == op && o.Planned > 0 && ((each && o.Group != "") || (!each && o.Group == group)) {
 			missing = missing + max(0, o.Planned-o.Count)
 			expected = expected + o.Planned
 		}

@@ -126,7 +126,7 @@ func (s source) hasRates() bool {
 	if s.op.IsOneWay() && s.name != "offeredRate" {
 		return false
 	}
-	return s.span > 0 || s.phase != nil && (s.op.Planned > 0 || s.op.Count > 0 || s.op.Completed > 0)
+	return s.span > 0 || (s.phase != nil && (s.op.Planned > 0 || s.op.Count > 0 || s.op.Completed > 0))
 }
 
 func (s source) count() (float64, bool)    { return float64(s.op.Count), true }

@@ -28,7 +28,7 @@ func (r *Record) PhaseSamples() Histograms {
 			}
 			h := whole[m.Tag]
 			// Fall back to the interval log, from which the summary was computed.
-			if (h == nil || r.Recovered && h.TotalCount() != m.Of(o).Count) && o.Group == "" {
+			if (h == nil || (r.Recovered && h.TotalCount() != m.Of(o).Count)) && o.Group == "" {
 				if parts[m.Log] == nil {
 					parts[m.Log] = r.byPhase(m.Log)
 				}

@@ -52,11 +52,11 @@ func (r *Run) EffectiveSettings() map[string]string {
 	key := func(name string) string { return name[strings.LastIndexByte(name, '.')+1:] } // "broker-a.brokerId"
 	controlled := false
 	for name, value := range all {
-		controlled = controlled || (key(name) == "enableControllerMode" || key(name) == "enableDLegerCommitLog") && value == "true"
+		controlled = controlled || ((key(name) == "enableControllerMode" || key(name) == "enableDLegerCommitLog") && value == "true")
 	}
 	maps.DeleteFunc(all, func(name, _ string) bool {
 		return slices.Contains(annotationKeys, name) || slices.Contains(locationSettings, key(name)) ||
-			controlled && slices.Contains(Elected, key(name))
+			(controlled && slices.Contains(Elected, key(name)))
 	})
 	return all
 }

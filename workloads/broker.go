@@ -28,7 +28,7 @@ var (
 
 // isTuning reports whether a broker setting is on the allow list.
 func isTuning(key, value string) bool {
-	return numberSettings.MatchString(key) && numberValue.MatchString(value) || slices.Contains(wordSettings, key) && wordValue.MatchString(value)
+	return (numberSettings.MatchString(key) && numberValue.MatchString(value)) || (slices.Contains(wordSettings, key) && wordValue.MatchString(value))
 }
 
 // readBroker reads settings for brokers that the run starts.

@@ -72,7 +72,7 @@ func errorText(t *testing.T, name string, p *Plan, err error) string {
 		return ""
 	}
 	for _, e := range all.List {
-		if e.Message == "" || e.Line > 0 && e.Excerpt != "" && !strings.Contains(e.Error(), "^") {
+		if e.Message == "" || (e.Line > 0 && e.Excerpt != "" && !strings.Contains(e.Error(), "^")) {
 			t.Errorf("%s: %+v", name, e)
 		}
 	}
@@ -289,7 +289,7 @@ func checkErrors(t *testing.T, err error) {
 		t.Fatalf("not a list of errors: %v", err)
 	}
 	text := all.Error()
-	if i := strings.IndexFunc(text, func(r rune) bool { return r < ' ' && r != '\n' || r == 0x7f }); i >= 0 {
+	if i := strings.IndexFunc(text, func(r rune) bool { return (r < ' ' && r != '\n') || r == 0x7f }); i >= 0 {
 		t.Fatalf("a control character is written to the terminal: %q", text)
 	}
 }
@@ -299,11 +299,11 @@ func checkPlan(t *testing.T, p *Plan) {
 	t.Helper()
 	total := 0.
 	for i, ph := range p.Phases {
-		if ph.Duration <= 0 || ph.Drain && (i != len(p.Phases)-1 || len(ph.Arrivals) > 0) {
+		if ph.Duration <= 0 || (ph.Drain && (i != len(p.Phases)-1 || len(ph.Arrivals) > 0)) {
 			t.Fatalf("phase %+v", ph)
 		}
 		for k, e := range ph.Events {
-			if e.At < 0 || e.At > ph.Duration || k > 0 && e.At < ph.Events[k-1].At {
+			if e.At < 0 || e.At > ph.Duration || (k > 0 && e.At < ph.Events[k-1].At) {
 				t.Fatalf("events %+v", ph.Events)
 			}
 		}
@@ -322,7 +322,7 @@ func checkPlan(t *testing.T, p *Plan) {
 		t.Fatalf("%g messages", total)
 	}
 	for _, q := range p.Producers {
-		if q.Count < 1 || q.MaxInFlight < 1 || q.Batch < 1 || q.Timeout <= 0 || q.Size.A < MinSize && q.Size.Kind != DistUniform && q.Size.Kind != DistEmpirical || !slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.Name == q.Topic }) {
+		if q.Count < 1 || q.MaxInFlight < 1 || q.Batch < 1 || q.Timeout <= 0 || (q.Size.A < MinSize && q.Size.Kind != DistUniform && q.Size.Kind != DistEmpirical) || !slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.Name == q.Topic }) {
 			t.Fatalf("producer group %+v", q)
 		}
 	}

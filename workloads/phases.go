@@ -42,7 +42,7 @@ func (d *decoder) readPhases(o *object) {
 		d.phaseAt[name] = at
 		d.plan.Phases = append(d.plan.Phases, d.readPhase(name, path, n))
 	})
-	if n := o.fields["phases"]; !d.incomplete && (n.Kind == nullNode || n.Kind == mapNode && len(n.Entries) == 0) {
+	if n := o.fields["phases"]; !d.incomplete && (n.Kind == nullNode || (n.Kind == mapNode && len(n.Entries) == 0)) {
 		d.Report(o.keySpans["phases"], "phases", i18n.Sprintf("there are no phases"),
 			i18n.Sprintf("for example `phases: {rush: {duration: 30s, arrivals: 500/s}}`"))
 	}
@@ -104,7 +104,7 @@ func (d *decoder) checkPhaseOrder() {
 			d.Report(at, path, i18n.Sprintf("drain phase %s is not the last phase", quote(p.Name)),
 				i18n.Sprintf("move it to the end; for a pause in the middle, write a phase without `arrivals`"))
 		}
-		measured = measured || !p.Warmup && !p.Drain
+		measured = measured || (!p.Warmup && !p.Drain)
 	}
 }
 

@@ -21,7 +21,7 @@ func (d *decoder) readProducers(o *object) {
 		d.plan.Producers = append(d.plan.Producers, d.readProducer(name, path, n))
 	})
 	n := o.fields["producers"]
-	absent := n == nil || n.Kind == nullNode || n.Kind == mapNode && len(n.Entries) == 0
+	absent := n == nil || n.Kind == nullNode || (n.Kind == mapNode && len(n.Entries) == 0)
 	d.consumesOnly = absent && describesOnlyConsumers(o)
 	if absent && !d.consumesOnly {
 		d.plan.Producers = []Producer{d.readProducer(defaultProducer, "producers."+defaultProducer, &node{At: o.at})}

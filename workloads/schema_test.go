@@ -216,7 +216,7 @@ func TestSchemaDefaults(t *testing.T) {
 		plain := parse(t, strings.Replace(strings.ReplaceAll(text, "%%", "%"), "%s", "", 1))
 		for _, key := range keysOf(name) {
 			def := definition(name).at("properties", key, "default")
-			if def == nil || key == "invisible" || name == "transactionForm" && key == "commit" {
+			if def == nil || key == "invisible" || (name == "transactionForm" && key == "commit") {
 				continue
 			}
 			value, err := json.Marshal(def.value)

@@ -110,7 +110,7 @@ func (s *setter) descend(n *node, k int) {
 	}
 	switch n.Kind {
 	case scalarNode:
-		if k == 0 || shorthands[s.parts[k-1]] == "" && !s.inArrivals(k) {
+		if k == 0 || (shorthands[s.parts[k-1]] == "" && !s.inArrivals(k)) {
 			s.d.Report(s.partSpan(k), s.path(k), i18n.Sprintf("%s is a single value and has no %s", quote(s.path(k-1)), quote(part)),
 				i18n.Sprintf("set it as a whole: `--set %s=…`", s.path(k-1)))
 			return
@@ -127,7 +127,7 @@ func (s *setter) descend(n *node, k int) {
 // inArrivals reports whether part k is directly below `arrivals`, or below a producer
 // group there.
 func (s *setter) inArrivals(k int) bool {
-	return k > 0 && s.parts[k-1] == "arrivals" || k > 1 && s.parts[k-2] == "arrivals" && !isArrivalForm(s.parts[k-1])
+	return (k > 0 && s.parts[k-1] == "arrivals") || (k > 1 && s.parts[k-2] == "arrivals" && !isArrivalForm(s.parts[k-1]))
 }
 
 // expandShorthand turns a shorthand into the mapping it stands for.

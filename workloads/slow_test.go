@@ -18,7 +18,7 @@ func TestHostile(t *testing.T) {
 			if got == "" || len(got) > 64<<10 {
 				t.Errorf("%d bytes of error text", len(got))
 			}
-			if i := strings.IndexFunc(got, func(r rune) bool { return r < ' ' && r != '\n' || r == 0x7f }); i >= 0 {
+			if i := strings.IndexFunc(got, func(r rune) bool { return (r < ' ' && r != '\n') || r == 0x7f }); i >= 0 {
 				t.Errorf("a control character is written to the terminal: %q", got[max(0, i-20):i+20])
 			}
 		})

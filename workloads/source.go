@@ -186,7 +186,7 @@ func libraryNames() []string {
 // mergeNodes merges over into under: mappings key by key, anything else as a whole. A key
 // without a value removes the one in under.
 func mergeNodes(under, over *node, key string) *node {
-	if under.Kind != mapNode || over.Kind != mapNode || !hasUserKeys(key) && differInKind(under, over) {
+	if under.Kind != mapNode || over.Kind != mapNode || (!hasUserKeys(key) && differInKind(under, over)) {
 		return over
 	}
 	out := &node{Kind: mapNode, At: over.At, Entries: slices.Clone(under.Entries)}
@@ -237,7 +237,7 @@ func isArrivalForm(key string) bool { return slices.Contains(arrivalForms(), key
 
 // excludes reports whether a form of `arrivals` cannot be combined with another key.
 func excludes(form, key string) bool {
-	return key != form && isArrivalForm(key) || key == "process" && (form == "trace" || form == "closedLoop")
+	return (key != form && isArrivalForm(key)) || (key == "process" && (form == "trace" || form == "closedLoop"))
 }
 
 // hasUserKeys reports whether the keys below key are chosen by the user, and not by the language.
@@ -253,7 +253,7 @@ func insertionIndex(n *node, key string) int {
 		return last + 1
 	}
 	e := n.Entries[last]
-	if flag := e.Value.Get("drain"); flag != nil && flag.Text == "true" || flag == nil && e.Key == "drain" {
+	if flag := e.Value.Get("drain"); (flag != nil && flag.Text == "true") || (flag == nil && e.Key == "drain") {
 		return last
 	}
 	return last + 1
@@ -329,7 +329,7 @@ func openRegular(name string) (*os.File, error) {
 		return nil, err
 	}
 	// The files in /proc look regular, and one has this process's environment with the secret key.
-	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() || strings.HasPrefix(name, "/proc/") {
+	if info, err := os.Stat(name); (err == nil && !info.Mode().IsRegular()) || strings.HasPrefix(name, "/proc/") {
 		return nil, errNotRegular
 	}
 	return os.Open(name)

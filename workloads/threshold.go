@@ -123,7 +123,7 @@ func (t Threshold) canFailEarly() bool {
 	case t.Def().Has(results.AtEnd):
 		return false
 	case t.Unit == "" && t.Window == 0: // a count that is too low may still grow
-		return t.Cmp == "<" || t.Cmp == "<=" || t.Cmp == "==" && t.Value == 0
+		return t.Cmp == "<" || t.Cmp == "<=" || (t.Cmp == "==" && t.Value == 0)
 	}
 	return t.Metric != "errorRate" || t.Op == results.OpSend || t.Op == results.OpReply
 }
@@ -203,7 +203,7 @@ func (d *decoder) readWindow(n *node, path, text string, t *Threshold) bool {
 // durationOf returns the duration of a phase or, for "", of all phases except warm-ups.
 func (d *decoder) durationOf(phase string) (length time.Duration) {
 	for _, p := range d.plan.Phases {
-		if p.Name == phase || phase == "" && !p.Warmup {
+		if p.Name == phase || (phase == "" && !p.Warmup) {
 			length += p.Duration
 		}
 	}
@@ -215,7 +215,7 @@ func (d *decoder) durationOf(phase string) (length time.Duration) {
 func (d *decoder) subSpan(n *node, from int, part string) span {
 	at := n.At
 	i := strings.Index(n.Text[from:], part)
-	if i < 0 || at.Set == 0 && n.Quoted && strings.ContainsAny(n.Text, "\n\\") {
+	if i < 0 || (at.Set == 0 && n.Quoted && strings.ContainsAny(n.Text, "\n\\")) {
 		return at
 	}
 	at.Column += len([]rune(n.Text[:from+i]))
@@ -290,7 +290,7 @@ func (t Threshold) IsWorse(v, than float64) bool {
 func (t Threshold) FormatValue(v float64) string {
 	round := map[string]func(float64) string{"us": i18n.Micros[float64], "/s": i18n.Rate, "B/s": i18n.ByteRate,
 		"ratio": i18n.Percent}[t.Unit]
-	if round != nil && (v == t.Value || round(v) != round(t.Value) && (t.Unit != "us" || i18n.Round3(v) != i18n.Round3(t.Value))) {
+	if round != nil && (v == t.Value || (round(v) != round(t.Value) && (t.Unit != "us" || i18n.Round3(v) != i18n.Round3(t.Value)))) {
 		return round(v)
 	}
 	unit, size := "", 1.0
@@ -351,12 +351,12 @@ func (s *subject) split() bool {
 	if m[1] != s.text {
 		before = strings.Split(head, ".")
 	}
-	if named && (broker == "" || !slices.Contains(ops, before[len(before)-1])) || strings.Contains(m[1], "@") {
+	if (named && (broker == "" || !slices.Contains(ops, before[len(before)-1]))) || strings.Contains(m[1], "@") {
 		return s.fail(s.text, i18n.Sprintf("a broker goes between the operation and the metric"),
 			i18n.Sprintf("for example `send@broker-a.p99`"))
 	}
 	if s.t.Def().Scope == results.OfFault ||
-		len(before) == 1 && slices.Contains(faultActions, before[0]) && !s.d.isPhase(before[0]) && !s.isGroup(before[0]) {
+		(len(before) == 1 && slices.Contains(faultActions, before[0]) && !s.d.isPhase(before[0]) && !s.isGroup(before[0])) {
 		return s.splitGap(before)
 	}
 	rest := s.cutOperation(before)
@@ -375,7 +375,7 @@ func (s *subject) split() bool {
 	case len(rest) == 2:
 		s.t.Phase = rest[0]
 		s.t.Group = rest[1]
-	case len(rest) == 1 && (s.inPhaseSection || s.isGroup(rest[0]) && !s.d.isPhase(rest[0])):
+	case len(rest) == 1 && (s.inPhaseSection || (s.isGroup(rest[0]) && !s.d.isPhase(rest[0]))):
 		s.t.Group = rest[0]
 	case len(rest) == 1:
 		s.t.Phase = rest[0]
@@ -446,8 +446,8 @@ func (s *subject) cutOperation(parts []string) []string {
 	}
 	last := parts[len(parts)-1]
 	known := s.d.isPhase(last) || s.isGroup(last)
-	if slices.Contains(ops, last) && !(known && s.hasNoOperation()) ||
-		!known && (len(parts) > 1 && !s.hasNoOperation() || nearest(last, ops) != "") {
+	if (slices.Contains(ops, last) && !(known && s.hasNoOperation())) ||
+		(!known && ((len(parts) > 1 && !s.hasNoOperation()) || nearest(last, ops) != "")) {
 		s.t.Op = last
 		return parts[:len(parts)-1]
 	}

@@ -35,7 +35,7 @@ func TopicIndex(name string, count int, topic string) int {
 	switch {
 	case ok && count <= 1 && suffix == "":
 		return 0
-	case !ok || count <= 1 || len(suffix) < 2 || suffix[0] != '-' || suffix != "-0" && suffix[1] < '1':
+	case !ok || count <= 1 || len(suffix) < 2 || suffix[0] != '-' || (suffix != "-0" && suffix[1] < '1'):
 		return -1
 	}
 	i, err := strconv.Atoi(suffix[1:])

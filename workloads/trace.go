@@ -152,7 +152,7 @@ func compileCurve(rows []traceRow, opt traceOptions, rowError func(line int, err
 	if err != nil {
 		return nil, rowError(line, err)
 	}
-	areCounts := opt.values == "counts" || opt.values == "" && rows[0].isCount
+	areCounts := opt.values == "counts" || (opt.values == "" && rows[0].isCount)
 	if opt.values == "" && !areCounts && !slices.ContainsFunc(rows, func(r traceRow) bool { return r.perSecond }) {
 		return nil, i18n.Errorf("its values could be the messages of each step or messages per second: " +
 			"write `values: counts` or `values: rates` beside `file`")

@@ -99,7 +99,7 @@ func (t *traceReader) readCSV(r io.Reader) error {
 	scan.Buffer(nil, widest)
 	for line := 1; scan.Scan(); line++ {
 		text := strings.TrimSpace(scan.Text())
-		if text == "" || strings.HasPrefix(text, "#") || t.comma == 0 && strings.HasPrefix(text, "sep=") {
+		if text == "" || strings.HasPrefix(text, "#") || (t.comma == 0 && strings.HasPrefix(text, "sep=")) {
 			continue
 		}
 		if more, err := t.addLine(line, text); err != nil {

@@ -84,7 +84,7 @@ func (m measure) parse(text string) (float64, *quantityError) {
 	for rest != "" {
 		number, name, tail := splitQuantity(rest)
 		value, err := strconv.ParseFloat(strings.ReplaceAll(number, "_", ""), 64)
-		if err != nil && !errors.Is(err, strconv.ErrRange) || strings.HasPrefix(number, "_") {
+		if (err != nil && !errors.Is(err, strconv.ErrRange)) || strings.HasPrefix(number, "_") {
 			return 0, m.mismatch(text)
 		}
 		if value < 0 {

@@ -158,7 +158,7 @@ func (d *decoder) readGroupTopic(o *object) string {
 	if !o.has("topic") && len(d.topicNames) == 1 {
 		return d.topicNames[0]
 	}
-	if d.topicsBroken && !o.has("topic") || o.required("topic", i18n.Sprintf("there are several topics; %s", oneOf(d.topicNames))) == nil {
+	if (d.topicsBroken && !o.has("topic")) || o.required("topic", i18n.Sprintf("there are several topics; %s", oneOf(d.topicNames))) == nil {
 		return ""
 	}
 	name, n := o.text("topic")

@@ -119,7 +119,7 @@ func (c *invocation) userTopics(addr string) (*protocol.TopicConfigTable, error)
 	}
 	system, err := c.node(addr).SystemTopics(c.ctx)
 	maps.DeleteFunc(all.TopicConfigTable, func(name string, t protocol.TopicConfig) bool {
-		return slices.Contains(system, name) || protocol.IsSystemTopic(name) || isRetryOrDLQ(name) && !c.has("s") ||
+		return slices.Contains(system, name) || protocol.IsSystemTopic(name) || (isRetryOrDLQ(name) && !c.has("s")) ||
 			t.Perm < 0 || t.Perm >= protocol.PermPriority
 	})
 	return &all, err

@@ -137,7 +137,7 @@ func (f flags) match(arg string) (fl flag, value string, hasValue bool, err erro
 	name, value, hasValue := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
 	var prefixed []string
 	for _, one := range f {
-		if one.long == name || one.short == name && !long {
+		if one.long == name || (one.short == name && !long) {
 			return one, value, hasValue, nil
 		}
 		if strings.HasPrefix(one.long, name) && (long || len(name) > 1) {

@@ -209,7 +209,7 @@ func (c *invocation) lacksGroup(addrs []string, group string) bool {
 		topics, err := c.node(addr).TopicsOfGroup(c.ctx, group)
 		return err != nil || len(topics) > 0
 	}
-	return !slices.ContainsFunc(addrs, mayHave) && (c.has("b") || c.lacksTopic(protocol.PrefixRetry+group) && c.lacksTopic(protocol.PrefixDLQ+group))
+	return !slices.ContainsFunc(addrs, mayHave) && (c.has("b") || (c.lacksTopic(protocol.PrefixRetry+group) && c.lacksTopic(protocol.PrefixDLQ+group)))
 }
 
 func getConsumerConfig(c *invocation) error {

@@ -65,7 +65,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 }
 
 func dispatch(ctx context.Context, args []string, out *bufio.Writer, errOut io.Writer) error {
-	if len(args) == 0 || len(args) == 1 && slices.Contains([]string{"help", "-h", "--help"}, args[0]) {
+	if len(args) == 0 || (len(args) == 1 && slices.Contains([]string{"help", "-h", "--help"}, args[0])) {
 		printCommands(out)
 		return nil
 	}
@@ -96,7 +96,7 @@ func dispatch(ctx context.Context, args []string, out *bufio.Writer, errOut io.W
 // findCommand ignores the case of names, as Java's tool does.
 func findCommand(name string) *command {
 	for i := range commands {
-		if c := &commands[i]; strings.EqualFold(c.name, name) || c.alias != "" && strings.EqualFold(c.alias, name) {
+		if c := &commands[i]; strings.EqualFold(c.name, name) || (c.alias != "" && strings.EqualFold(c.alias, name)) {
 			return c
 		}
 	}

@@ -66,7 +66,7 @@ func indentJSON(text []byte, sets ...string) string {
 		}
 	}
 	part := func(next byte) {
-		if in := around[len(around)-1]; in == '[' || in == '{' && next == '"' {
+		if in := around[len(around)-1]; in == '[' || (in == '{' && next == '"') {
 			line()
 		}
 	}

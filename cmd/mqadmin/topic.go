@@ -354,7 +354,7 @@ func (c *invocation) lacksTopic(topic string) bool {
 	}
 	mayRoute := func(addr string) bool {
 		route, err := c.node(addr).Route(c.ctx, topic)
-		return err != nil && !protocol.IsResponseError(err, protocol.RespTopicNotExist) ||
+		return (err != nil && !protocol.IsResponseError(err, protocol.RespTopicNotExist)) ||
 			slices.Contains(clustersWith(&route), c.options["c"])
 	}
 	return err == nil && !slices.ContainsFunc(masters, mayHave) && !slices.ContainsFunc(c.nameServers, mayRoute)

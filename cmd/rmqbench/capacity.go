@@ -213,7 +213,7 @@ func (p *stepPrinter) StepEnded(step *results.CapacityStep) {
 	for _, o := range step.Thresholds {
 		parts = append(parts, i18n.Sprintf("%s: %s", o.Expression, o.Message()))
 	}
-	if step.Reason != "" && step.Outcome != string(capacity.Missed) || len(parts) == 0 {
+	if (step.Reason != "" && step.Outcome != string(capacity.Missed)) || len(parts) == 0 {
 		parts = []i18n.Message{step.Message()}
 	}
 	p.Note(i18n.Sprintf("  %s · %s", capacity.Outcome(step.Outcome), i18n.Join(parts, " · ")))

@@ -117,7 +117,7 @@ func undisturbedSearch(t *testing.T, out string, search func()) *results.Capacit
 			t.Fatal(err)
 		}
 		noBacklog := c.Inputs.Outage > 0 && !c.Finished.IsZero() && (c.Drain == nil || c.Drain.Backlog < 200)
-		if try == 5 || c.Result.Missed == 0 && c.Result.Unmeasurable == 0 && !noBacklog {
+		if try == 5 || (c.Result.Missed == 0 && c.Result.Unmeasurable == 0 && !noBacklog) {
 			return c
 		}
 		t.Logf("the machine disturbed the search: %+v, %+v", c.Result, c.Drain)

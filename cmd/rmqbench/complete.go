@@ -50,7 +50,7 @@ func completeSet(cmd *cobra.Command, args []string, toComplete string) ([]cobra.
 		all = append(all, parent+key)
 	}
 	all = slices.DeleteFunc(all, func(c string) bool {
-		return !strings.HasPrefix(c, toComplete) || c == parent || !hasValue && strings.Contains(c[:len(c)-1], "=")
+		return !strings.HasPrefix(c, toComplete) || c == parent || (!hasValue && strings.Contains(c[:len(c)-1], "="))
 	})
 	slices.Sort(all)
 	return slices.Compact(all), directive | cobra.ShellCompDirectiveNoFileComp

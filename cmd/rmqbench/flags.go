@@ -131,7 +131,7 @@ func parseEffect(text string) (float64, error) {
 	if percent {
 		v /= 100
 	}
-	if err != nil || !(v > 0 && v <= 10) || !percent && v >= 1 { // a bare 5 probably means 5%
+	if err != nil || !(v > 0 && v <= 10) || (!percent && v >= 1) { // a bare 5 probably means 5%
 		return 0, i18n.Errorf("--min-effect %s: want a change such as 5%% or 0.05", text)
 	}
 	return v, nil

@@ -170,7 +170,7 @@ func TestGateInActions(t *testing.T) {
 	if _, output, code := execute(t, "gate", filepath.Join(root, "go-single-wire"), "--update", "--baseline", base); code != exitThreshold || !strings.Contains(output, "was not changed") {
 		t.Errorf("a baseline of runs that miss a threshold ends with %d: %s", code, output)
 	}
-	if body, err := os.ReadFile(summary); err != nil || !strings.HasPrefix(string(body), "before\n<!-- rmqbench gate -->\n## Gate: w against go\\-single") && !strings.Contains(string(body), "## Gate: w against go-single") {
+	if body, err := os.ReadFile(summary); err != nil || (!strings.HasPrefix(string(body), "before\n<!-- rmqbench gate -->\n## Gate: w against go\\-single") && !strings.Contains(string(body), "## Gate: w against go-single")) {
 		t.Errorf("%v, the summary is\n%s", err, body)
 	}
 }

@@ -39,7 +39,7 @@ type interleavedSeries struct {
 
 // newInterleavedSeries checks the input for all variants. It starts nothing.
 func (s *state) newInterleavedSeries(workload string, f *compareFlags) (*interleavedSeries, error) {
-	if f.metrics != "" || f.json && f.dryRun {
+	if f.metrics != "" || (f.json && f.dryRun) {
 		return nil, usagef("interleaved runs do not work with --metrics, or with both --json and --dry-run")
 	}
 	base, err := s.runOptions(workload, &f.runFlags)

@@ -180,7 +180,7 @@ func TestMistypedMetric(t *testing.T) {
 	}
 	for metric, near := range map[string]string{"rsh.send.p99": "rush.send.p99", "kill.server": "similar names are", "drain.send.p99": "similar names are", "rush.fulfilment.receive.p99": "", "lost": "", "rush.catchUp": ""} {
 		_, stderr, code := execute(t, "compare", "smoke.yaml", "--driver", "wire,client-go", "--dry-run", "--metric", metric)
-		if rejected := code == exitUsage && strings.Contains(stderr, near); rejected != (near != "") || code != exitOK && near == "" {
+		if rejected := code == exitUsage && strings.Contains(stderr, near); rejected != (near != "") || (code != exitOK && near == "") {
 			t.Errorf("--metric %s: exit code %d: %s", metric, code, stderr)
 		}
 	}

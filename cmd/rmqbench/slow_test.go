@@ -308,7 +308,7 @@ func TestFeaturesOfExternalCluster(t *testing.T) {
 	}
 	tables := 0
 	err = filepath.WalkDir(data, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.Name() != "topics.json" && d.Name() != "subscriptionGroup.json" {
+		if err != nil || (d.Name() != "topics.json" && d.Name() != "subscriptionGroup.json") {
 			return err
 		}
 		text, err := os.ReadFile(path)

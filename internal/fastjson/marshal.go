@@ -169,7 +169,7 @@ func (w *encoder) object(v reflect.Value) {
 	more := false
 	for _, m := range membersOf(v.Type()) {
 		f := v.FieldByIndex(m.index)
-		if m.omitEmpty && isEmpty(f) || isNull(f) {
+		if (m.omitEmpty && isEmpty(f)) || isNull(f) {
 			continue
 		}
 		w.comma(&more)

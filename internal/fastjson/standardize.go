@@ -505,7 +505,7 @@ func (a *Budget) Take(n int64) error {
 
 // ElementCost returns the bytes that one element of a slice or map of type t takes, and 0 for other types.
 func ElementCost(t reflect.Type) int64 {
-	if t == nil || t.Kind() != reflect.Slice && t.Kind() != reflect.Map {
+	if t == nil || (t.Kind() != reflect.Slice && t.Kind() != reflect.Map) {
 		return 0
 	}
 	var cost int64

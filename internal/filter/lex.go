@@ -70,7 +70,7 @@ func (l *lexer) next() (token, *Error) {
 	switch c := l.text[l.at]; {
 	case isLetter(c):
 		l.scanName(&t)
-	case isDigit(c) || c == '.' && isDigit(l.peek(1)):
+	case isDigit(c) || (c == '.' && isDigit(l.peek(1))):
 		l.scanNumber(&t)
 	case c == '\'':
 		end := stringEnd(l.text, l.at)
@@ -100,7 +100,7 @@ func (l *lexer) peek(n int) byte {
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
 func isLetter(c byte) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || c == '_' || c == '$'
+	return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || c == '_' || c == '$'
 }
 
 // skipSpace skips white space and comments.

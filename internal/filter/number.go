@@ -118,7 +118,7 @@ func floatEnd(s string) int {
 			end = skipExponent(s, end, 'e')
 		}
 	}
-	if end < 0 || end < len(s)-1 || end == len(s)-1 && !strings.ContainsRune("fFdD", rune(s[end])) {
+	if end < 0 || end < len(s)-1 || (end == len(s)-1 && !strings.ContainsRune("fFdD", rune(s[end]))) {
 		return -1
 	}
 	return end
@@ -133,12 +133,12 @@ func hexEnd(s string) int {
 	return skipExponent(s, end, 'p')
 }
 
-func isHex(c byte) bool { return isDigit(c) || 'a' <= c|0x20 && c|0x20 <= 'f' }
+func isHex(c byte) bool { return isDigit(c) || ('a' <= c|0x20 && c|0x20 <= 'f') }
 
 // mantissaEnd returns the end of digits with at most one point, -1 without digits.
 func mantissaEnd(s string, at int, digit func(byte) bool) int {
 	digits, point := 0, false
-	for ; at < len(s) && (digit(s[at]) || s[at] == '.' && !point); at++ {
+	for ; at < len(s) && (digit(s[at]) || (s[at] == '.' && !point)); at++ {
 		if s[at] == '.' {
 			point = true
 		} else {

@@ -318,7 +318,7 @@ func (p *parser) checkOrdered(operands ...operand) *Error {
 		return nil
 	}
 	for _, o := range operands {
-		if o.isBoolean() || o.class == classConstant && o.value.kind == text {
+		if o.isBoolean() || (o.class == classConstant && o.value.kind == text) {
 			return &Error{runtimeError + "Value '" + p.render(o) + "' cannot be compared."}
 		}
 	}

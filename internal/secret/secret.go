@@ -76,7 +76,7 @@ func ConcealSettings(all map[string]string) map[string]string {
 func ConcealSet(set string) string {
 	path, value, _ := strings.Cut(set, "=")
 	section, _, nested := strings.Cut(path, ".")
-	if value != "" && (IsName(path) || nested && slices.Contains([]string{"broker", "proxy", "client", "java"}, section)) {
+	if value != "" && (IsName(path) || (nested && slices.Contains([]string{"broker", "proxy", "client", "java"}, section))) {
 		return path + "=" + ConcealValue(path, value)
 	}
 	return ConcealText(set)

@@ -151,7 +151,7 @@ func (h History) checkContinues(old History, sameEpoch bool) error {
 			continue
 		}
 		if after.BrokerName != before.BrokerName || after.QueueID != before.QueueID || after.StartOffset != before.StartOffset ||
-			before.LogicOffset >= 0 && after.LogicOffset != before.LogicOffset {
+			(before.LogicOffset >= 0 && after.LogicOffset != before.LogicOffset) {
 			return fmt.Errorf("%w: %+v became %+v", errRewritten, *before, *after)
 		}
 	}

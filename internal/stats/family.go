@@ -94,7 +94,7 @@ func maxTPValues(all []Metric, effects []Effect, runs [2]int, o Options) []float
 		}
 		open := false
 		for i, d := range large {
-			if d >= 0 && up >= d-1e-9 || d < 0 && down <= d+1e-9 {
+			if (d >= 0 && up >= d-1e-9) || (d < 0 && down <= d+1e-9) {
 				above[i]++
 			}
 			open = open || float64(above[i]) <= 2*o.alpha()*maxPermutations+10

@@ -122,7 +122,7 @@ func mannWhitney(base, other []float64) float64 {
 		return mannWhitney(other, base)
 	}
 	tied := len(slices.Compact(slices.Sorted(slices.Values(ranks)))) < len(ranks)
-	if size := max(len(base), len(other)); size <= maxExactTied || !tied && size <= maxExact {
+	if size := max(len(base), len(other)); size <= maxExactTied || (!tied && size <= maxExact) {
 		return min(1, 2*uCDF(ranks, len(base), u))
 	}
 	variance, _ := stats.SampleVariance(ranks)

@@ -122,7 +122,7 @@ func (e Effect) classify(smallestP float64, o Options) Result {
 		return TooFew
 	case max(Change(e.Low), Change(e.High)) < o.MinEffect:
 		return NoDifference
-	case e.P > alpha || e.Low <= 1 && e.High >= 1 || Change(e.Ratio) < o.MinEffect:
+	case e.P > alpha || (e.Low <= 1 && e.High >= 1) || Change(e.Ratio) < o.MinEffect:
 		return Inconclusive
 	case o.Better == results.Neither:
 		return Differs

@@ -64,7 +64,7 @@ func TestCompare(t *testing.T) {
 					t.Errorf("a metric that is none: %+v", e)
 				}
 			}
-			if e.Low > e.High || e.Result == TooFew && !math.IsInf(e.Detectable, 1) {
+			if e.Low > e.High || (e.Result == TooFew && !math.IsInf(e.Detectable, 1)) {
 				t.Errorf("interval %v to %v, detectable %v with %q", e.Low, e.High, e.Detectable, e.Result)
 			}
 			if again := Compare(c.base, c.other, Options{Better: c.better}); again != e {

@@ -242,7 +242,7 @@ var unclosedMessage = regexp.MustCompile(`must be specified|not found|end token`
 func openBracket(tokens token.Tokens, pos *token.Position) *token.Token {
 	open := []*token.Token{nil}
 	for _, tk := range tokens {
-		if at := tk.Position; at.Line > pos.Line || at.Line == pos.Line && at.Column > pos.Column {
+		if at := tk.Position; at.Line > pos.Line || (at.Line == pos.Line && at.Column > pos.Column) {
 			break
 		}
 		switch tk.Type {
@@ -331,7 +331,7 @@ func (p *yamlParser) buildMapping(pairs []*ast.MappingValueNode, at Span, depth 
 	lineOf := map[string]int{}
 	for _, pair := range pairs {
 		key := p.buildScalar(pair.Key, at)
-		if key.Kind != Scalar || !key.Quoted && p.isMisreadValue(key.Text, pair.Value.Type() == ast.NullType) {
+		if key.Kind != Scalar || (!key.Quoted && p.isMisreadValue(key.Text, pair.Value.Type() == ast.NullType)) {
 			p.Report(key.At, "", i18n.Sprintf("this key cannot be read"), i18n.Sprintf("write `key: value`"))
 			continue
 		}
@@ -358,6 +358,6 @@ func (p *yamlParser) buildMapping(pairs []*ast.MappingValueNode, at Span, depth 
 // missing after a key, or if an unquoted value has a comma or a brace. alone says that the key has no value.
 func (p *yamlParser) isMisreadValue(key string, alone bool) bool {
 	hasColon := func(line string) bool { return strings.Contains(line, key+":") || strings.Contains(line, key+" :") }
-	return strings.ContainsAny(key, ":=") || strings.Contains(key, " ") && (p.Scripts || alone) ||
-		p.Scripts && alone && !slices.ContainsFunc(p.lines, hasColon)
+	return strings.ContainsAny(key, ":=") || (strings.Contains(key, " ") && (p.Scripts || alone)) ||
+		(p.Scripts && alone && !slices.ContainsFunc(p.lines, hasColon))
 }

@@ -38,7 +38,7 @@ func TestVersion4(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.Java.Version = "4.9.8"
-		if err := p.Prepare(t.Context(), func(i18n.Message) {}); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := p.Prepare(t.Context(), func(i18n.Message) {}); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v, want %q", profile, err, want)
 		}
 	}
@@ -86,7 +86,7 @@ func TestCheckSettingsOfJava(t *testing.T) {
 		}
 		key, value, _ := strings.Cut(tt.set, "=")
 		err = p.CheckSettings(t.Context(), profiles.CheckOptions{Go: goSchema, Overrides: []profiles.Overrides{{Source: i18n.Plain("here"), Values: map[string]string{key: value}}}})
-		if tt.want == "" && err != nil || tt.want != "" && (!errors.As(err, new(*profiles.SettingError)) || strings.Count(err.Error(), tt.want) != 1) {
+		if (tt.want == "" && err != nil) || (tt.want != "" && (!errors.As(err, new(*profiles.SettingError)) || strings.Count(err.Error(), tt.want) != 1)) {
 			t.Errorf("%s with %s: %v, want %q once", tt.profile, tt.set, err, tt.want)
 		}
 	}

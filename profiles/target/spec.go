@@ -199,7 +199,7 @@ func (n NodeSpec) Program() string {
 
 // UsesProxy reports whether the load goes through proxies.
 func (s *Spec) UsesProxy() bool {
-	return s.System.HasNameServers() && len(s.Endpoints) > 0 || s.Kind != External && slices.ContainsFunc(s.Nodes, NodeSpec.IsProxy)
+	return (s.System.HasNameServers() && len(s.Endpoints) > 0) || (s.Kind != External && slices.ContainsFunc(s.Nodes, NodeSpec.IsProxy))
 }
 
 // Groups returns the number of replicas for each broker name.
@@ -231,7 +231,7 @@ func (s *Spec) UsesDLedger(n *NodeSpec) bool {
 
 // Elects reports whether a node is a broker whose role is decided by elections.
 func (s *Spec) Elects(n *NodeSpec) bool {
-	return n.Role == RoleBroker && s.Controllers() > 0 || s.UsesDLedger(n) || s.System != RocketMQ && len(s.Nodes) > 1
+	return (n.Role == RoleBroker && s.Controllers() > 0) || s.UsesDLedger(n) || (s.System != RocketMQ && len(s.Nodes) > 1)
 }
 
 // WithRole returns the indexes of the nodes that have a role.

@@ -65,7 +65,7 @@ var shortFlags = map[string]string{"-pc": "--proxyConfigPath", "-pm": "--proxyMo
 
 // expandShortFlags returns the arguments of a proxy with shortFlags replaced by their long names.
 func expandShortFlags(args []string) []string {
-	if len(args) == 0 || args[0] != "proxy" && !slices.Contains(args, "--enable-proxy") {
+	if len(args) == 0 || (args[0] != "proxy" && !slices.Contains(args, "--enable-proxy")) {
 		return args
 	}
 	long := slices.Clone(args)

@@ -136,7 +136,7 @@ func TestFrameSize(t *testing.T) {
 	}{{0, false}, {3, false}, {4, true}, {MaxFrame - 4, true}, {MaxFrame - 3, false}, {1 << 31, false}, {1<<32 - 1, false}}
 	for _, tt := range tests {
 		n, err := FrameSize(binary.BigEndian.AppendUint32(nil, tt.length), MaxFrame)
-		if (err == nil) != tt.ok || tt.ok && n != int(tt.length) {
+		if (err == nil) != tt.ok || (tt.ok && n != int(tt.length)) {
 			t.Errorf("FrameSize(%d) = %d, %v", tt.length, n, err)
 		}
 	}

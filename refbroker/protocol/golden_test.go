@@ -194,7 +194,7 @@ func canonical(fields Fields) map[string]string {
 	m := map[string]string{}
 	for _, f := range fields {
 		optional := []string{"offsetDelta", "topicSysFlag", "groupSysFlag", "forbiddenType", "maxMsgBytes", "requestSource"}
-		if f.Value == "" || slices.Contains(optional, f.Key) && f.Value == "0" {
+		if f.Value == "" || (slices.Contains(optional, f.Key) && f.Value == "0") {
 			continue
 		}
 		m[f.Key] = f.Value
@@ -396,7 +396,7 @@ var ignoreDerived = cmp.FilterPath(func(p cmp.Path) bool {
 		return false
 	}
 	want, got := i.Values()
-	return slices.Contains(derived, i.Key().String()) || !want.IsValid() || !got.IsValid() && isEmptyValue(want)
+	return slices.Contains(derived, i.Key().String()) || !want.IsValid() || (!got.IsValid() && isEmptyValue(want))
 }, cmp.Ignore())
 
 func isEmptyValue(v reflect.Value) bool {
@@ -488,8 +488,8 @@ func TestGoldenCoverage(t *testing.T) {
 		parts := strings.SplitN(w, " * ", 2)
 		found := have[w]
 		for k := range have {
-			found = found || len(parts) == 2 && strings.HasPrefix(k, parts[0]) && strings.HasSuffix(k, parts[1]) ||
-				len(parts) == 2 && strings.HasPrefix(k, "mqadmin") && strings.HasSuffix(k, parts[1])
+			found = found || (len(parts) == 2 && strings.HasPrefix(k, parts[0]) && strings.HasSuffix(k, parts[1])) ||
+				(len(parts) == 2 && strings.HasPrefix(k, "mqadmin") && strings.HasSuffix(k, parts[1]))
 		}
 		if !found {
 			t.Errorf("no golden: %s", w)

@@ -83,7 +83,7 @@ func appendUpperHex(dst, b []byte) []byte {
 // ParseOffsetMsgID returns the store host and the physical offset in an offset message id.
 func ParseOffsetMsgID(id string) (host netip.AddrPort, physicalOffset int64, err error) {
 	n := len(id) / 2
-	if len(id)%2 != 0 || n != msgIDBytesV4 && n != msgIDBytesV6 {
+	if len(id)%2 != 0 || (n != msgIDBytesV4 && n != msgIDBytesV6) {
 		return host, 0, fmt.Errorf("%w: %d characters", ErrBadMsgID, len(id))
 	}
 	var raw [msgIDBytesV6]byte

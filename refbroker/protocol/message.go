@@ -323,7 +323,7 @@ func (m *Message) decodeTail(b []byte) error {
 		return fmt.Errorf("%w: body does not fit", ErrBadRecord)
 	}
 	topic, b, ok := cutSized(b, int(m.Version))
-	if !ok || m.Version == 1 && len(topic) > maxTopicV1 {
+	if !ok || (m.Version == 1 && len(topic) > maxTopicV1) {
 		return fmt.Errorf("%w: topic does not fit", ErrBadRecord)
 	}
 	properties, b, ok := cutSized(b, 2)

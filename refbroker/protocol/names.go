@@ -43,7 +43,7 @@ const (
 func HasIllegalRune(s string) bool {
 	for i := range len(s) {
 		c := s[i]
-		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
+		letter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9')
 		if !letter && c != '%' && c != '|' && c != '_' && c != '-' {
 			return true
 		}

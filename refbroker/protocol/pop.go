@@ -274,7 +274,7 @@ func (c *PopCheckpoint) Decode(body []byte) error {
 			decodePopMember(&s, key, &c.BrokerName, &c.Group, &c.Topic, &c.PopTime, &c.StartOffset, &c.QueueID)
 		}
 	})
-	if err == nil && (c.Topic == "" || c.Group == "" || c.Num < 0 || c.Num > MaxPopMessages || len(c.Diffs) > 0 && len(c.Diffs) < int(c.Num)) {
+	if err == nil && (c.Topic == "" || c.Group == "" || c.Num < 0 || c.Num > MaxPopMessages || (len(c.Diffs) > 0 && len(c.Diffs) < int(c.Num))) {
 		err = errNoCheckpoint
 	}
 	return wrapBadJSON("pop checkpoint", err)

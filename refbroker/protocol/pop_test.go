@@ -59,7 +59,7 @@ func TestPopResponseInfo(t *testing.T) {
 		{"with a bad one", Message{Topic: "T", Properties: "POP_CK\x01nonsense\x02"}, ""},
 	} {
 		got, err := h.Info(&c.m, "b")
-		if (err != nil) != (c.want == "") || err == nil && got.String() != c.want {
+		if (err != nil) != (c.want == "") || (err == nil && got.String() != c.want) {
 			t.Errorf("%s: %q, %v; want %q", c.name, got.String(), err, c.want)
 		}
 	}

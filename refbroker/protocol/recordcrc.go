@@ -94,7 +94,7 @@ func VerifyMessageCRC(record []byte) RecordCRC {
 	}
 	marked := endsInMarkedCRC(record)
 	want, isNumber := parseCRC(record[end+len(PropCRC32)+1:][:crcDigits])
-	named := marked || record[len(record)-1] == pairEnd && strings.HasPrefix(UnsafeString(record[end:]), PropCRC32+"\x01")
+	named := marked || (record[len(record)-1] == pairEnd && strings.HasPrefix(UnsafeString(record[end:]), PropCRC32+"\x01"))
 	switch {
 	case named && isNumber && uint64(crc32.ChecksumIEEE(record[:end])&crcMask) == want:
 		return CRCValid

@@ -75,7 +75,7 @@ func FuzzFieldMatchesReference(f *testing.F) {
 		for _, size := range []int{32, 64} {
 			var d headerDecoder
 			got := d.parseInt(&Field{"key", value}, size)
-			if want, err := strconv.ParseInt(value, 10, size); (err == nil) != (d.err() == nil) || err == nil && got != want {
+			if want, err := strconv.ParseInt(value, 10, size); (err == nil) != (d.err() == nil) || (err == nil && got != want) {
 				t.Fatalf("%q in %d bits: got %d, %v, want %d, %v", value, size, got, d.err(), want, err)
 			}
 		}

@@ -396,7 +396,7 @@ func clockTime(t time.Time) int64 { return int64(t.Sub(clockZero)) }
 // A client's connection is not idle while a call is in flight. No remaining call times out before earliest.
 func (c *Conn) sweep(now int64) (earliest int64) {
 	earliest = math.MaxInt64
-	if c.active.Swap(false) || c.target != "" && c.InFlight() > 0 {
+	if c.active.Swap(false) || (c.target != "" && c.InFlight() > 0) {
 		c.lastActive = now
 	} else if c.limits.idle > 0 && now-c.lastActive >= int64(c.limits.idle) {
 		c.closeWithError(errIdle)

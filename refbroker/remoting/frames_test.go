@@ -92,7 +92,7 @@ func TestFrameLimit(t *testing.T) {
 		t.Setenv("JAVA_OPT", tc.options)
 		t.Setenv("JAVA_OPT_EXT", tc.more)
 		got, err := FrameLimit()
-		if (err != nil) != (tc.want == 0) || err == nil && got != tc.want || err != nil && got != protocol.MaxFrame {
+		if (err != nil) != (tc.want == 0) || (err == nil && got != tc.want) || (err != nil && got != protocol.MaxFrame) {
 			t.Errorf("%q and %q: %d, %v", tc.options, tc.more, got, err)
 		}
 	}

@@ -230,7 +230,7 @@ func (c *Conn) writeDirect() {
 		buf = nil
 	}
 	c.recordWritten(int64(n), buf, nil)
-	if err == nil && (len(o.head) > 0 || !o.corked && !o.empty()) {
+	if err == nil && (len(o.head) > 0 || (!o.corked && !o.empty())) {
 		c.wakeWriter()
 	}
 	c.mu.Unlock()

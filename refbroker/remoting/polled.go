@@ -57,7 +57,7 @@ var errMustWait = errors.New("the reader must wait for its peer")
 
 // awaitPolled lets a poller serve the connection, if it is one that is polled, until the goroutine is needed again.
 func (c *Conn) awaitPolled() error {
-	if c.polled == nil && (c.pollers == nil || len(c.batch) == 0) || c.frames.hasFrame() || !c.frames.nextFits() {
+	if (c.polled == nil && (c.pollers == nil || len(c.batch) == 0)) || c.frames.hasFrame() || !c.frames.nextFits() {
 		return nil
 	}
 	c.beforeRead()

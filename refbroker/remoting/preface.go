@@ -135,7 +135,7 @@ func hasNoProxyAddress(header []byte) bool {
 	}
 	command := proxyproto.ProtocolVersionAndCommand(rest[0])
 	family := rest[1] >> 4
-	return command == proxyproto.LOCAL || command == proxyproto.PROXY && family == 0
+	return command == proxyproto.LOCAL || (command == proxyproto.PROXY && family == 0)
 }
 
 // bufferProxyHeader reads until the whole header is buffered, and returns its length. proxyproto would

@@ -117,7 +117,7 @@ func (t *routes) dispatch(r *Request) {
 			return
 		}
 	}
-	if r.route.inline || r.route.isQuick != nil && r.route.isQuick(r) {
+	if r.route.inline || (r.route.isQuick != nil && r.route.isQuick(r)) {
 		r.run()
 		return
 	}

@@ -69,7 +69,7 @@ func (s TLSSettings) ApplyTo(o *ServerOptions) error {
 	if o.TLSConfig.ClientAuth == tls.NoClientCert {
 		return nil
 	}
-	if s.AuthClient == "false" || s.AuthClient == "" && s.TrustPath == "" {
+	if s.AuthClient == "false" || (s.AuthClient == "" && s.TrustPath == "") {
 		log.Warn("client certificates are not verified; to verify them, set tls.server.trustCertPath or tls.server.authClient=true")
 		return nil
 	}
@@ -105,7 +105,7 @@ type TLSClientSettings struct {
 // UsesTLS reports whether outgoing connections use TLS, given the node's own tls.server.mode.
 func (s *TLSClientSettings) UsesTLS(mode string) bool {
 	wanted := cmp.Or(s.UseTLS, s.Enable)
-	return wanted == "true" || wanted == "" && mode == "enforcing"
+	return wanted == "true" || (wanted == "" && mode == "enforcing")
 }
 
 // Config returns the value for ClientOptions.TLS of a node whose own servers have tls.server.mode mode. With test,

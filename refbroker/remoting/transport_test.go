@@ -282,7 +282,7 @@ func TestTLS(t *testing.T) {
 				g := start(t, ServerOptions{TLS: tc.mode}, co, nil)
 				body := strings.Repeat("secret ", 30000)
 				resp, err := g.invoke(codeEcho, body)
-				if (err == nil) != want || err == nil && string(resp.Body) != body {
+				if (err == nil) != want || (err == nil && string(resp.Body) != body) {
 					t.Errorf("secure %v: %v, want success %v", secure, err, want)
 				}
 			}

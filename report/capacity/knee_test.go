@@ -24,7 +24,7 @@ func TestFindKnee(t *testing.T) {
 		for i, at := range c.latencies {
 			curve = append(curve, rateLatency{rate: float64(int(1000) << i), at: at})
 		}
-		if knee, found := findKnee(curve); found != (c.want > 0) || found && knee.rate != c.want {
+		if knee, found := findKnee(curve); found != (c.want > 0) || (found && knee.rate != c.want) {
 			t.Errorf("%s: knee at %v (found: %v), want %v", name, knee.rate, found, c.want)
 		}
 	}

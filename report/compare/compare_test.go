@@ -283,7 +283,7 @@ func TestCompareWarnings(t *testing.T) {
 			t.Parallel()
 			variants := []testRun{{"go", 1, 0, nil}, {"java", 1, 5, tt.edit}}
 			_, err := New([]*results.Record{variants[0].open(t), variants[1].open(t)}, Options{})
-			if errors.Is(err, ErrNotComparable) != tt.refused || tt.refused && !strings.Contains(err.Error(), tt.warning) {
+			if errors.Is(err, ErrNotComparable) != tt.refused || (tt.refused && !strings.Contains(err.Error(), tt.warning)) {
 				t.Errorf("refused: %v", err)
 			}
 			cmp := compareRuns(t, variants...)

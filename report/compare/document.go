@@ -57,7 +57,7 @@ func (c *Comparison) document() *doc.Document {
 	}
 	v.Add(c.faultsSection())
 	v.Add(append(instead, phases, whole)...)
-	if len(c.variants) >= manyVariants || replaced && !c.opt.NoiseFloor {
+	if len(c.variants) >= manyVariants || (replaced && !c.opt.NoiseFloor) {
 		v.Add(c.againstBaseSection())
 	}
 	v.Add(c.promisesSection(), c.runsSection(), c.otherMetricsSection())
@@ -311,15 +311,15 @@ func (c *Comparison) table(caption string, metrics []results.Metric) doc.Table {
 // isShown reports whether every format shows a metric. That includes the share of messages that were never
 // received, without which the receive latencies would mislead.
 func (c *Comparison) isShown(m results.Metric) bool {
-	asked := m.Name == c.opt.Metric || m.Group == "" && slices.Contains(c.opt.Percentiles, m.Suffix)
+	asked := m.Name == c.opt.Metric || (m.Group == "" && slices.Contains(c.opt.Percentiles, m.Suffix))
 	ofBroker := m.Broker != "" && m.Operation == results.OpSend && m.Suffix != "p50" && !c.isAlwaysZero(m)
-	return asked || ofBroker || isPrincipal(m) || m.Name == m.Phase+".receive.errorRate" && !c.isAlwaysZero(m)
+	return asked || ofBroker || isPrincipal(m) || (m.Name == m.Phase+".receive.errorRate" && !c.isAlwaysZero(m))
 }
 
 // metricsInPhase returns the metrics of a phase ("" for the whole run) for which isShown equals wanted.
 func (c *Comparison) metricsInPhase(phase string, wanted bool) []results.Metric {
 	return slices.DeleteFunc(slices.Clone(c.metrics), func(m results.Metric) bool {
-		return m.Phase != phase || c.isShown(m) != wanted || phase == "" && m.Name != "lost" && m.Name != c.opt.Metric && c.isAlwaysZero(m)
+		return m.Phase != phase || c.isShown(m) != wanted || (phase == "" && m.Name != "lost" && m.Name != c.opt.Metric && c.isAlwaysZero(m))
 	})
 }
 

@@ -88,7 +88,7 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 			unread = unread || f.Unread
 		}
 		number = append(number, doc.Int(len(all)))
-		missing = append(missing, doc.Count(gone).If(gone > 0 || !unread && len(all) > 0))
+		missing = append(missing, doc.Count(gone).If(gone > 0 || (!unread && len(all) > 0)))
 		if i > 0 {
 			number = append(number, "")
 			missing = append(missing, "")

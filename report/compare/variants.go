@@ -285,7 +285,7 @@ func (s *variant) gaps(kind, gap string) []float64 {
 		var own []float64
 		for _, f := range observedFaults(r, kind) {
 			_, whole := f.Length(results.GapClient)
-			if us, ok := f.Length(gap); ok || whole && f.Probed() && slices.Contains(results.GapParts, gap) {
+			if us, ok := f.Length(gap); ok || (whole && f.Probed() && slices.Contains(results.GapParts, gap)) {
 				own = append(own, us)
 			}
 		}

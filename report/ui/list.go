@@ -127,7 +127,7 @@ func sortEntries(q *request, all []*entry) (head []heading) {
 		if i == by {
 			h.Order = map[bool]string{false: "ascending", true: "descending"}[down]
 		}
-		if i == by && !down || i != by && !h.Text {
+		if (i == by && !down) || (i != by && !h.Text) {
 			h.Sort = "-" + h.Sort
 		}
 		head = append(head, h)

@@ -163,7 +163,7 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, q *request, 
 	for last := false; ; {
 		q.brief = !last && (time.Now().Before(redrawAt) || q.Has("hidden"))
 		p, err := s.render(ctx, q, build)
-		if err != nil || p.html != "" && send(w, event("update", p.html)) != nil {
+		if err != nil || (p.html != "" && send(w, event("update", p.html)) != nil) {
 			return
 		}
 		pause := time.Second

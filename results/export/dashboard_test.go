@@ -99,7 +99,7 @@ func checkQuery(families map[string]*dto.MetricFamily, query, template string) e
 			}
 			for value := range strings.SplitSeq(m[2], "|") {
 				have := values(selector[1], m[1])
-				if isVariable := value == "$"+m[1]; len(have) == 0 || !isVariable && !slices.Contains(have, value) {
+				if isVariable := value == "$"+m[1]; len(have) == 0 || (!isVariable && !slices.Contains(have, value)) {
 					return fmt.Errorf("%s has no %s=%q", selector[1], m[1], value)
 				}
 			}

@@ -59,7 +59,7 @@ func TestCSV(t *testing.T) {
 	for i, name := range runNames(recs) {
 		for _, m := range recs[i].Metrics() {
 			text, there := got[[2]string{name, m.Name}]
-			if v, err := strconv.ParseFloat(text, 64); there == math.IsInf(m.Value, 1) || there && (err != nil || v != m.Value) {
+			if v, err := strconv.ParseFloat(text, 64); there == math.IsInf(m.Value, 1) || (there && (err != nil || v != m.Value)) {
 				t.Errorf("%s %s is %v, read as %q: %v", name, m.Name, m.Value, text, err)
 			}
 		}
@@ -137,7 +137,7 @@ func checkHistogram(t *testing.T, f *dto.MetricFamily, run string, send *results
 		h := m.Histogram
 		last := uint64(0)
 		for _, b := range h.Bucket {
-			if n := b.GetCumulativeCount(); n < last || b.GetUpperBound() > float64(send.Latency.Max)/1e6 && n != h.GetSampleCount() {
+			if n := b.GetCumulativeCount(); n < last || (b.GetUpperBound() > float64(send.Latency.Max)/1e6 && n != h.GetSampleCount()) {
 				t.Errorf("%d samples up to %v s, after %d of %d", n, b.GetUpperBound(), last, h.GetSampleCount())
 			}
 			last = b.GetCumulativeCount()

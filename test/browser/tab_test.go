@@ -84,7 +84,7 @@ func (p *tab) problemOf(event any, own *url.URL) string {
 			return fmt.Sprint("console: ", e.Entry.Text, " ", e.Entry.URL)
 		}
 	case *network.EventRequestWillBeSent:
-		if to, err := url.Parse(e.Request.URL); err != nil || to.Host != own.Host && to.Scheme != "data" {
+		if to, err := url.Parse(e.Request.URL); err != nil || (to.Host != own.Host && to.Scheme != "data") {
 			return "request to another host: " + e.Request.URL
 		}
 	}

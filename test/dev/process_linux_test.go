@@ -49,7 +49,7 @@ func TestSignalsLeaveNothingBehind(t *testing.T) {
 					found, _ = filepath.Glob(filepath.Join(temp, stage))
 				}
 			}
-			if err := p.Stop(signal); err != nil || stage != "running" && p.Output.String() != "" {
+			if err := p.Stop(signal); err != nil || (stage != "running" && p.Output.String() != "") {
 				t.Errorf("%s at %s: %v\n%s", signal, stage, err, p.Output)
 			}
 			if left, err := os.ReadDir(temp); len(left) > 0 || err != nil {

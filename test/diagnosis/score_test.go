@@ -44,7 +44,7 @@ func (sc *score) add(s *scenario, findings []results.Finding) (outcome string) {
 		want := s.Causes[0]
 		row = string(want.Cause)
 		switch {
-		case len(findings) == 0 || findings[0].Cause == results.CauseUnexplained && findings[0].Where == want.Where:
+		case len(findings) == 0 || (findings[0].Cause == results.CauseUnexplained && findings[0].Where == want.Where):
 			outcome = "MISSED"
 		case want.matches(findings[0]):
 			sc.right++

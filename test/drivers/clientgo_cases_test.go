@@ -243,7 +243,7 @@ func (k *orderChecker) begin(member string, m *driver.Received) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	due := k.next[m.Queue]
-	if k.busy[m.Queue] || m.Offset > due || m.Offset < due && k.owner[m.Queue] == member {
+	if k.busy[m.Queue] || m.Offset > due || (m.Offset < due && k.owner[m.Queue] == member) {
 		k.t.Errorf("queue %d: %s handles offset %d, %d was due; another at work: %v", m.Queue, member, m.Offset, due, k.busy[m.Queue])
 	}
 	k.busy[m.Queue] = true

@@ -128,7 +128,7 @@ func (w *wireTarget) orderlyFailures() {
 		c.MaxReconsume = 2
 		c.Handle = func(r *driver.Received) error {
 			box.add(r)
-			if string(r.Body) == "m1" || string(r.Body) == "m2" && r.Attempt < 1 {
+			if string(r.Body) == "m1" || (string(r.Body) == "m2" && r.Attempt < 1) {
 				return errPlanned
 			}
 			return nil
@@ -275,7 +275,7 @@ func (w *wireTarget) checkRetries(mode driver.Mode) {
 		c.MaxReconsume = 2
 		c.Handle = func(r *driver.Received) error {
 			box.add(r)
-			if string(r.Body) == "m1" || string(r.Body) == "m2" && r.Attempt < 1 {
+			if string(r.Body) == "m1" || (string(r.Body) == "m2" && r.Attempt < 1) {
 				return errPlanned
 			}
 			return nil
@@ -311,7 +311,7 @@ func (w *wireTarget) pop() {
 			c.Invisible = 20 * time.Second
 			c.Handle = func(r *driver.Received) error {
 				box.add(r)
-				if string(r.Body) == "m13" || string(r.Body) == "m14" && r.Attempt == 0 {
+				if string(r.Body) == "m13" || (string(r.Body) == "m14" && r.Attempt == 0) {
 					return errPlanned
 				}
 				return nil
@@ -425,7 +425,7 @@ func (w *wireTarget) badSQL() {
 	_, err := w.client.NewConsumer(w.Context(), driver.ConsumerConfig{
 		Group: group, Instance: w.name("member"), Topic: topic, SQL: "size >", Handle: func(*driver.Received) error { return nil },
 	})
-	if err == nil || !strings.Contains(err.Error(), "SUBSCRIPTION_PARSE_FAILED") && !strings.Contains(err.Error(), "code 23") {
+	if err == nil || (!strings.Contains(err.Error(), "SUBSCRIPTION_PARSE_FAILED") && !strings.Contains(err.Error(), "code 23")) {
 		w.Errorf("error %v", err)
 	}
 }

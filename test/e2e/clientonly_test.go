@@ -176,7 +176,7 @@ func TestClientOnly(t *testing.T) {
 					mu.Lock()
 					defer mu.Unlock()
 					user, _ := r.Fields.Get("AccessKey")
-					seen[code] = seen[code] || user != "root" && user != "node"
+					seen[code] = seen[code] || (user != "root" && user != "node")
 					return false
 				})
 			}

@@ -146,7 +146,7 @@ limits: {lateness: 1m, drops: 100%}
 		}
 	}
 	for _, ev := range run.Events {
-		if r := ev.Rewind; r != nil && (ev.Failed || r.Replayed != r.Expected || r.Expected > 0 && r.FirstMillis < 0) {
+		if r := ev.Rewind; r != nil && (ev.Failed || r.Replayed != r.Expected || (r.Expected > 0 && r.FirstMillis < 0)) {
 			t.Errorf("%s: %s", ev.Group, ev.Result)
 		}
 	}

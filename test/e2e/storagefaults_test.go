@@ -66,7 +66,7 @@ func TestPowerCut(t *testing.T) {
 				run := runStorageFault(t, "go-single", "{power-cut: all brokers}", flushDiskType)
 				f := run.Faults[0]
 				missing := f.MissingCount > 0
-				if f.Unread || missing && !loses || hasReason(run, "missing after power-cut") != missing || !hasReason(run, "loop device") {
+				if f.Unread || (missing && !loses) || hasReason(run, "missing after power-cut") != missing || !hasReason(run, "loop device") {
 					t.Fatalf("%+v; %q", f, run.Verdict.Reasons)
 				}
 				if loses && !missing { // the kernel may write back at any time, as when other processes dirty many pages

@@ -58,7 +58,7 @@ func TestCapacity(t *testing.T) {
 	code := l.wait()
 	search, err := results.OpenCapacity(l.file("out"))
 	harness.Must(t, err)
-	if code != 0 && code != exitInvalid || len(search.Steps) < 2 {
+	if (code != 0 && code != exitInvalid) || len(search.Steps) < 2 {
 		t.Fatalf("exit code %d after %d steps", code, len(search.Steps))
 	}
 	hosts := map[string]bool{}

@@ -89,7 +89,7 @@ func (r *relay) watch(needle string) func() []time.Time {
 func (r *relay) pass(client net.Conn, toServer bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for r.clients[client] && (r.state == frozen || r.state == mute && !toServer) {
+	for r.clients[client] && (r.state == frozen || (r.state == mute && !toServer)) {
 		r.changed.Wait()
 	}
 	return r.clients[client]

@@ -107,7 +107,7 @@ func (s *scenario) diffRejections(r *report) []string {
 		code = int32(v2.Code_TOO_MANY_REQUESTS)
 	}
 	byProxy := s.fault.anomaly == loseAck && len(r.run.Rejections) == 1 && r.run.Rejections[0].Code == int32(v2.Code_PROXY_TIMEOUT)
-	if planted == 0 && len(r.run.Rejections) == 0 || byProxy { // a proxy may notice the timeout before the client does
+	if (planted == 0 && len(r.run.Rejections) == 0) || byProxy { // a proxy may notice the timeout before the client does
 		return nil
 	}
 	if len(r.run.Rejections) != 1 {

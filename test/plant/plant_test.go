@@ -96,7 +96,7 @@ func (s *scenario) runUncrowded(t *testing.T, name string) *report {
 			t.Fatal(err)
 		}
 		median := r.median()
-		if deadline, limited := t.Deadline(); median < crowded || limited && time.Until(deadline) < 2*time.Minute {
+		if deadline, limited := t.Deadline(); median < crowded || (limited && time.Until(deadline) < 2*time.Minute) {
 			return r
 		}
 		t.Logf("run again: half of the sends took %s or more", median)

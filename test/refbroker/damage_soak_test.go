@@ -422,7 +422,7 @@ func (g *damageGroup) send(random *rand.Rand) error {
 func (s *sentMessage) matches(m *protocol.Message) bool {
 	same := m.Topic == s.Topic && m.QueueID == s.QueueID && m.Flag == s.Flag && m.SysFlag == s.SysFlag &&
 		m.BornTimestamp == s.BornTimestamp && m.ReconsumeTimes == s.ReconsumeTimes && bytes.Equal(m.Body, s.Body) &&
-		(!s.acked || m.QueueOffset == s.QueueOffset && m.PhysicalOffset == s.PhysicalOffset)
+		(!s.acked || (m.QueueOffset == s.QueueOffset && m.PhysicalOffset == s.PhysicalOffset))
 	protocol.EachProperty(s.Properties, func(name, want string) bool {
 		got, _ := protocol.Property(m.Properties, name)
 		same = same && got == want

@@ -143,7 +143,7 @@ func (n *node) checkKey(r *record, key string, unique bool, report func(string, 
 	}
 	// After a crash Java indexes a message again whose keys were at the border of
 	// two index files: it finds it twice by one of them.
-	if found == 0 || found > 1 && !n.java {
+	if found == 0 || (found > 1 && !n.java) {
 		report("%v: by key %s: found %d times", r, key, found)
 	}
 }

@@ -63,7 +63,7 @@ func (f *storeDir) startSecondBroker(java bool) string {
 	}
 	cmd := harness.Start(f.t, other.command())
 	_ = cmd.AwaitExit()
-	if code := cmd.ProcessState.ExitCode(); code <= 0 || !java && code != 2 {
+	if code := cmd.ProcessState.ExitCode(); code <= 0 || (!java && code != 2) {
 		f.t.Errorf("%s broker was not refused: %s", &other, cmd.ProcessState)
 	}
 	return cmd.Output.String()

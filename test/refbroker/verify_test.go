@@ -15,7 +15,7 @@ import (
 func (v *killedBroker) verify(when string, warnings bool) {
 	v.t.Helper()
 	out, err := exec.Command(v.program, "store", "verify", "-c", v.conf).CombinedOutput()
-	if err != nil || !warnings && !strings.Contains(string(out), ", 0 warnings;") {
+	if err != nil || (!warnings && !strings.Contains(string(out), ", 0 warnings;")) {
 		v.t.Errorf("the store %s: %v\n%s", when, err, out)
 	}
 }

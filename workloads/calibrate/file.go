@@ -102,7 +102,7 @@ func read(file string) (*calibrationFile, error) {
 // Check returns an error if file exists and is not a calibration file, in which case Save would not replace it.
 func Check(file string) error {
 	info, err := os.Stat(file)
-	if err != nil || info.Mode().IsRegular() && info.Size() == 0 {
+	if err != nil || (info.Mode().IsRegular() && info.Size() == 0) {
 		return nil //nolint:nilerr // Save makes the file, or says why it cannot
 	}
 	if info.Mode().IsRegular() { // reading a pipe could block forever

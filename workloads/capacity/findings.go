@@ -17,7 +17,7 @@ func setFindings(c *results.Capacity) {
 	// A finding against the cluster is not its limit if the generator's side gave out first.
 	first := s.Findings[0]
 	generatorExhausted := len(c.Resources) > 0 && c.Resources[0].Exhausted && c.Resources[0].GeneratorSide
-	if first.Cause.IsInLoad() || s.Outcome == string(Missed) && !generatorExhausted {
+	if first.Cause.IsInLoad() || (s.Outcome == string(Missed) && !generatorExhausted) {
 		c.Result.Cause = first.Cause
 		c.Result.MoreBrokers = judgeMoreBrokers(first, c.Brokers)
 	}

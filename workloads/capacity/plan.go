@@ -53,7 +53,7 @@ func rateRange(c *results.Capacity) (low, high float64, outliers int) {
 func explainNoPlan(c *results.Capacity) i18n.Message {
 	switch low, high, outliers := rateRange(c); {
 	case c.Result.Rate == 0:
-	case outliers > 1 || high > low*maxSpread && high/low > c.Result.Missed/c.Result.Rate:
+	case outliers > 1 || (high > low*maxSpread && high/low > c.Result.Missed/c.Result.Rate):
 		return i18n.Coded("plan.noisy", "no plan: the runs contradict each other; use longer steps or a quieter machine")
 	case c.Result.End == string(Unmeasurable) && c.Inputs.Target > maxBlindFactor*c.Result.Rate:
 		return i18n.Coded("plan.unmeasurable", "no plan: --target is more than %d times the rate that could be measured", maxBlindFactor)

@@ -50,7 +50,7 @@ type threshold struct {
 
 // dependsOnConsumers reports whether slow consumers alone can make a run miss the threshold.
 func (o threshold) dependsOnConsumers() bool {
-	return o.lag || o.Op != "" && o.Op != results.OpSend || o.Metric == "catchUp" || o.Metric == "drainRate"
+	return o.lag || (o.Op != "" && o.Op != results.OpSend) || o.Metric == "catchUp" || o.Metric == "drainRate"
 }
 
 var lagBounded = regexp.MustCompile(`^\s*(?:(\S+)\.)?lag\s+(?:is\s+)?bounded\s*$`)
@@ -206,7 +206,7 @@ func (s *Search) chooseReferencePhase() (peak float64, err error) {
 			continue
 		}
 		is := slices.Contains(named, p.Name)
-		if s.baseRate == 0 || is && !best || is == best && mean > s.baseRate {
+		if s.baseRate == 0 || (is && !best) || (is == best && mean > s.baseRate) {
 			s.baseRate = mean
 			s.record.Phase = p.Name
 			best = is
@@ -262,7 +262,7 @@ func (s *Search) minWindowRate() (lowest float64) {
 		}
 		span := 0.
 		for _, p := range s.job.Plan.Phases {
-			if o.Phase == p.Name || o.Phase == "" && !p.Warmup && len(p.Arrivals) > 0 {
+			if o.Phase == p.Name || (o.Phase == "" && !p.Warmup && len(p.Arrivals) > 0) {
 				span += p.Duration.Seconds()
 			}
 		}
@@ -297,7 +297,7 @@ func (s *Search) thresholdPhase(o threshold) string { return cmp.Or(o.Phase, s.r
 // plannedMessages returns how many messages a threshold covers in the workload as written.
 func (s *Search) plannedMessages(t workloads.Threshold) (n float64) {
 	for _, p := range s.job.Plan.Phases {
-		if t.Phase != "" && p.Name != t.Phase || t.Phase == "" && p.Warmup {
+		if (t.Phase != "" && p.Name != t.Phase) || (t.Phase == "" && p.Warmup) {
 			continue
 		}
 		for _, a := range p.Arrivals {

@@ -110,7 +110,7 @@ func findViolation(plan *workloads.Plan, rec *results.Record) i18n.Message {
 // generatorLate reports whether the generator fell behind its schedule, or stalled for too long.
 func (s *Search) generatorLate(g *results.Generator) bool {
 	limit := s.job.Plan.Limits.LatenessP99
-	return g.Lateness.P99 != nil && time.Duration(*g.Lateness.P99)*time.Microsecond > limit ||
+	return (g.Lateness.P99 != nil && time.Duration(*g.Lateness.P99)*time.Microsecond > limit) ||
 		time.Duration(g.GCMaxPauseMillis*float64(time.Millisecond)) > limit
 }
 

@@ -212,5 +212,5 @@ func (s *sample) isOrdered(queues int) bool {
 			spread++
 		}
 	}
-	return s.share(s.sharded) >= 0.5 || queues > 1 && repeated >= minRepeated && spread <= repeated/100
+	return s.share(s.sharded) >= 0.5 || (queues > 1 && repeated >= minRepeated && spread <= repeated/100)
 }

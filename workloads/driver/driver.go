@@ -203,7 +203,7 @@ func (m *Message) DeliveryTime(levels []time.Duration) time.Time {
 // RollsBack reports whether m is a half message that will be rolled back, at once or when the broker
 // checks it, so that no consumer may receive it.
 func (m *Message) RollsBack() bool {
-	return m.Transaction == TxRollback || m.Transaction == TxUnknown && m.Check != TxCommit
+	return m.Transaction == TxRollback || (m.Transaction == TxUnknown && m.Check != TxCommit)
 }
 
 // Result is the result of a send.

@@ -61,7 +61,7 @@ func TestExampleClusterIsConfined(t *testing.T) {
 			for _, rule := range manifest.Spec.Ingress {
 				replication := len(rule.Ports) == 0 || strings.Contains(fmt.Sprint(rule.Ports), "10912")
 				rules++
-				if len(rule.From) != 1 || replication && !strings.Contains(fmt.Sprint(rule.From), "name:refbroker") {
+				if len(rule.From) != 1 || (replication && !strings.Contains(fmt.Sprint(rule.From), "name:refbroker")) {
 					t.Errorf("%s admits too much: %v", file, rule)
 				}
 			}

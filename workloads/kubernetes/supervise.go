@@ -187,7 +187,9 @@ func terminationState(pod kubectl.Pod) *kubectl.ContainerState {
 // lastText returns the end of a container's log as one line. The coordinator's log begins with its binary output.
 func lastText(log string) string {
 	log = log[max(0, len(log)-maxMessage):]
-	isBinary := func(r rune) bool { return r == unicode.ReplacementChar || unicode.IsControl(r) && !unicode.IsSpace(r) }
+	isBinary := func(r rune) bool {
+		return r == unicode.ReplacementChar || (unicode.IsControl(r) && !unicode.IsSpace(r))
+	}
 	if i := strings.LastIndexFunc(log, isBinary); i >= 0 {
 		log = strings.TrimLeftFunc(log[i:], isBinary)
 	}

@@ -171,5 +171,5 @@ func explainAuthError(err error, p *profiles.Profile) error {
 // certificate. Package tls has no exported type for the alerts that a peer sends.
 func isCertificateRefused(err error) bool {
 	alert, ok := errors.AsType[*net.OpError](err)
-	return errors.Is(err, wire.ErrClientCertificate) || ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate")
+	return errors.Is(err, wire.ErrClientCertificate) || (ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate"))
 }

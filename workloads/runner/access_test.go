@@ -57,7 +57,7 @@ func TestAccess(t *testing.T) {
 			t.Errorf("%v: %v", tt.set, err)
 		case tt.want == "" && ((j.access.Credentials != nil) != tt.signs || (j.access.TLS != nil) != tt.encrypts):
 			t.Errorf("%v: %+v", tt.set, j.access)
-		case tt.signs && j.access.Credentials.AccessKey != "bench" || tt.signs && j.access.Credentials.SecretKey != "hush":
+		case (tt.signs && j.access.Credentials.AccessKey != "bench") || (tt.signs && j.access.Credentials.SecretKey != "hush"):
 			t.Errorf("%v: signed by %+v", tt.set, j.access.Credentials)
 		}
 	}

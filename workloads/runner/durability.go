@@ -71,7 +71,7 @@ func (r *run) recordDurability() error {
 
 // checkPromise returns a usage error if a promise is known to be weaker than the requested durability.
 func checkPromise(promise target.Promise, want profiles.Durability) error {
-	weaker := promise.Level == target.Memory || want == target.Replicated || want == target.Fsync && promise.Settings["flushDiskType"] == "ASYNC_FLUSH"
+	weaker := promise.Level == target.Memory || want == target.Replicated || (want == target.Fsync && promise.Settings["flushDiskType"] == "ASYNC_FLUSH")
 	if !weaker || want == "" || promise.Level == "" || promise.Level == want {
 		return nil
 	}

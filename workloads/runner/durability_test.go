@@ -14,7 +14,7 @@ import (
 func TestDurabilityOfLibrary(t *testing.T) {
 	t.Parallel()
 	for _, p := range profiles.Library() {
-		if p.Kind == profiles.External || p.HasJavaNodes() && !p.IsPeer() { // Java's settings are checked against its jars
+		if p.Kind == profiles.External || (p.HasJavaNodes() && !p.IsPeer()) { // Java's settings are checked against its jars
 			continue
 		}
 		for _, level := range []profiles.Durability{"memory", "fsync", "replicated"} {
@@ -29,7 +29,7 @@ func TestDurabilityOfLibrary(t *testing.T) {
 				opt.Overrides["enableControllerMode"] = "true" // as the running broker reports
 			}
 			got := started.Promise(opt.Overrides)
-			if stronger := p.IsPeer() && got.Level != "memory" && level != "replicated"; got.Level != level && !stronger || len(got.Settings) == 0 {
+			if stronger := p.IsPeer() && got.Level != "memory" && level != "replicated"; (got.Level != level && !stronger) || len(got.Settings) == 0 {
 				t.Errorf("%s on %s gives %+v", level, p.Name, got)
 			}
 		}

@@ -167,7 +167,7 @@ func (f *Fleet) Await(ctx context.Context, listener net.Listener, token string) 
 // becomes free, because the user can start the generator again.
 func (f *Fleet) freeIndex() int {
 	return slices.IndexFunc(f.generators, func(g load.Generator) bool {
-		return g.Conn == nil || f.Elsewhere && g.Conn.Context().Err() != nil
+		return g.Conn == nil || (f.Elsewhere && g.Conn.Context().Err() != nil)
 	})
 }
 

@@ -159,7 +159,7 @@ func (p *profiler) profileNode(node string) {
 			process++
 			name = fmt.Sprint(node, ".", process)
 		}
-		if last || err != nil && !errors.Is(err, errNodeDown) && !errors.Is(err, errNodeKilled) {
+		if last || (err != nil && !errors.Is(err, errNodeDown) && !errors.Is(err, errNodeKilled)) {
 			return
 		}
 		time.Sleep(pprofRedial)

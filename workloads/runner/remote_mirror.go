@@ -57,7 +57,7 @@ func (m *mirrorSource) readChange(name string) ([]byte, error) {
 	}
 	var from int64
 	if last := m.sent[name]; last != nil && (!slices.Contains(replacedFiles, name) ||
-		os.SameFile(last, info) && last.ModTime().Equal(info.ModTime()) && last.Size() == info.Size()) {
+		(os.SameFile(last, info) && last.ModTime().Equal(info.ModTime()) && last.Size() == info.Size())) {
 		from = last.Size()
 	}
 	m.sent[name] = info

@@ -165,7 +165,7 @@ func ignoredSettings(n results.Node, requested map[string]string) (ignored []res
 	effective := n.Settings
 	for _, key := range slices.Sorted(maps.Keys(requested)) {
 		got, known := effective[key]
-		if !known || !secret.IsName(key) && !dependsOnRole(key, effective) && !profiles.SameValue(requested[key], got) {
+		if !known || (!secret.IsName(key) && !dependsOnRole(key, effective) && !profiles.SameValue(requested[key], got)) {
 			ignored = append(ignored, results.IgnoredSetting{Node: n.Name, Key: key, Unknown: !known,
 				Requested: secret.ConcealValue(key, requested[key]), Effective: secret.ConcealValue(key, got)})
 		}

@@ -32,7 +32,7 @@ func TestOversizedSends(t *testing.T) {
 		if _, err = checkCompatible(plan, p, ""); err == nil {
 			err = (&run{Job: &Job{Plan: plan, Profile: p}, result: new(results.Run)}).verifySettings(nil, nodes)
 		}
-		if (err != nil) != (want != "") || err != nil && (!errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), want)) {
+		if (err != nil) != (want != "") || (err != nil && (!errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), want))) {
 			t.Errorf("%s: %v, want %q", producer, err, want)
 		}
 	}

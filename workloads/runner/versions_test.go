@@ -38,7 +38,7 @@ func TestStartedVersionLacksFeature(t *testing.T) {
 		{"pop.yaml", "java-dledger", "java.version=5.10.0", ""},
 	} {
 		_, err := Prepare(Options{Workload: tt.workload, Profile: tt.profile, Driver: "wire", Set: []string{tt.set}, NodeSchema: cli.Schema{}})
-		if tt.want == "" && err != nil || tt.want != "" && (!errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), tt.want)) {
+		if (tt.want == "" && err != nil) || (tt.want != "" && (!errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), tt.want))) {
 			t.Errorf("%s on %s with %s: %v, want %q", tt.workload, tt.profile, tt.set, err, tt.want)
 		}
 	}

@@ -145,7 +145,7 @@ func compileTime(nodes []profiles.Node) (total time.Duration) {
 		}
 		for _, t := range threads {
 			stat, err := t.Stat()
-			if err != nil || !strings.HasPrefix(stat.Comm, "C1 Compiler") && !strings.HasPrefix(stat.Comm, "C2 Compiler") {
+			if err != nil || (!strings.HasPrefix(stat.Comm, "C1 Compiler") && !strings.HasPrefix(stat.Comm, "C2 Compiler")) {
 				continue
 			}
 			total += time.Duration(stat.CPUTime() * float64(time.Second))

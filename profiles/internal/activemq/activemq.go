@@ -73,7 +73,7 @@ func (in inspector) observe(ctx context.Context, isInSync func(target.Node) bool
 				group.Master = n.Address
 			}
 		}
-		inSync := n.Address == group.Master || err != nil && isInSync(n)
+		inSync := n.Address == group.Master || (err != nil && isInSync(n))
 		group.Replicas = append(group.Replicas, target.Replica{Address: n.Address, ID: int64(i), InSync: inSync, Offset: -1})
 	}
 	return group

@@ -26,7 +26,7 @@ func TestCorrupt(t *testing.T) {
 			t.Fatal(err)
 		}
 		done, err := (*Sandbox)(nil).Corrupt(dir, "l*", damage)
-		if err != nil || len(done) != 1 && damage != faults.Delete {
+		if err != nil || (len(done) != 1 && damage != faults.Delete) {
 			t.Fatalf("%s: %v, %v", damage, done, err)
 		}
 		got, err := os.ReadFile(log + "/0")

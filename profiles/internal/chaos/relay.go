@@ -90,7 +90,7 @@ func (r *Relay) SetPortOpen(node *Sandbox, port int, open bool) error {
 		key := listenerKey{direction{from, node}, port}
 		l := r.listeners[key]
 		switch {
-		case from == node || (l != nil) == open || open && r.closed:
+		case from == node || (l != nil) == open || (open && r.closed):
 		case !open:
 			_ = l.Close()
 			delete(r.listeners, key)

@@ -30,7 +30,7 @@ type queue struct {
 
 // carriesLoad tells the queues of groups and the streams of topics from the auxiliary queues of the driver amqp091.
 func (q queue) carriesLoad() bool {
-	return strings.Contains(q.Name, "@") || q.Type == "stream" && !strings.Contains(q.Name, ":")
+	return strings.Contains(q.Name, "@") || (q.Type == "stream" && !strings.Contains(q.Name, ":"))
 }
 
 // Roles calls the node master that leads the most queues. Another node is in sync if it responds and could be
@@ -52,7 +52,7 @@ func (i *inspector) Roles(ctx context.Context) (*target.Roles, error) {
 	}
 	most, followers := -1, -1
 	for _, r := range group.Replicas {
-		if n := led[nodeName(portOf(r.Address))]; r.InSync && n > most || len(nodes) == 1 {
+		if n := led[nodeName(portOf(r.Address))]; (r.InSync && n > most) || len(nodes) == 1 {
 			group.Master = r.Address
 			most = n
 		}

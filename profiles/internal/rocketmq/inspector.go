@@ -229,7 +229,7 @@ func (v *inspector) pendingInGroup(ctx context.Context, g target.Group, started 
 	hasMaster := false
 	for _, r := range g.Replicas {
 		registered[r.Address] = true
-		hasMaster = hasMaster || r.ID == 0 && r.Address == g.Master
+		hasMaster = hasMaster || (r.ID == 0 && r.Address == g.Master)
 		if r.InSync {
 			inSync++
 		}

@@ -134,7 +134,7 @@ func (l *launcher) StartOrder() [][]int {
 	brokers := l.spec.WithRole(target.RoleBroker)
 	first := map[string]int{}
 	for _, i := range brokers {
-		if k, seen := first[nodes[i].Group()]; !seen || isSlave(nodes[k].Settings) && !isSlave(nodes[i].Settings) {
+		if k, seen := first[nodes[i].Group()]; !seen || (isSlave(nodes[k].Settings) && !isSlave(nodes[i].Settings)) {
 			first[nodes[i].Group()] = i
 		}
 	}

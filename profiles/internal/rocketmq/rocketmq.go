@@ -78,7 +78,7 @@ func (a *adapter) CheckTopology() (errs []error) {
 		switch isBroker := n.Role == target.RoleBroker; {
 		case n.WithProxy && !isBroker:
 			fail("node %s: proxy applies only to a broker, which then has a proxy in its process", n.Name)
-		case local && (isBroker && !n.WithProxy || n.Role == target.RoleProxy):
+		case local && ((isBroker && !n.WithProxy) || n.Role == target.RoleProxy):
 			fail("node %s: in local mode every broker has proxy: true, and no node has the role proxy", n.Name)
 		}
 	}

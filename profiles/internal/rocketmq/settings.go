@@ -210,5 +210,5 @@ func SameValue(requested, got string) bool {
 	got = strings.TrimSpace(got)
 	a, errA := strconv.ParseFloat(requested, 64)
 	b, errB := strconv.ParseFloat(got, 64)
-	return strings.EqualFold(requested, got) || errA == nil && errB == nil && a == b
+	return strings.EqualFold(requested, got) || (errA == nil && errB == nil && a == b)
 }

@@ -63,9 +63,9 @@ func (a *adapter) mergeConf(n *target.NodeSpec) ([]properties.Entry, error) {
 		_, ofNode := own[e.Key]
 		_, ofBrokers := a.spec.Settings[e.Key]
 		switch {
-		case slices.Contains(managedKeys, e.Key) || locationKey.MatchString(e.Key) && !strings.HasPrefix(e.Key, "tls"):
+		case slices.Contains(managedKeys, e.Key) || (locationKey.MatchString(e.Key) && !strings.HasPrefix(e.Key, "tls")):
 			n.Replaced = append(n.Replaced, e.Key)
-		case !ofNode && (!ofBrokers || n.Role != target.RoleBroker || e.Key == "brokerRole" && value == "SLAVE"):
+		case !ofNode && (!ofBrokers || n.Role != target.RoleBroker || (e.Key == "brokerRole" && value == "SLAVE")):
 			n.Settings[e.Key] = value
 			n.ConfLines[e.Key] = e.Line
 		}

@@ -426,7 +426,7 @@ func TestSettings(t *testing.T) {
 		"initAuthenticationUser cannot be used":      {InitUser: `{"username":"u"}`},
 		"innerClientAuthenticationCredentials canno": {NodeSettings: NodeSettings{InnerClient: `accessKey`}},
 	} {
-		if err := s.Check(); (err == nil) != (want == "") || err != nil && !strings.HasPrefix(err.Error(), want) {
+		if err := s.Check(); (err == nil) != (want == "") || (err != nil && !strings.HasPrefix(err.Error(), want)) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}

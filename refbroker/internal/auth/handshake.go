@@ -57,7 +57,7 @@ const (
 // IsHello reports whether the first bytes from a peer begin the handshake.
 func IsHello(head []byte) bool { return bytes.HasPrefix(head, []byte(helloMagic)) }
 
-func (g *NodeGate) requires(stream Stream) bool { return g.Required() || g != nil && stream == Raft }
+func (g *NodeGate) requires(stream Stream) bool { return g.Required() || (g != nil && stream == Raft) }
 
 func (g *NodeGate) proof(stream Stream, role string, listenerNonce, callerNonce []byte) []byte {
 	mac := hmac.New(sha256.New, []byte(g.credentials.SecretKey))

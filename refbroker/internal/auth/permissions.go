@@ -79,7 +79,7 @@ func (n *Permission) needsLiteral() bool {
 	if n.actions&(actGet|actPub) != 0 {
 		return false
 	}
-	return n.kind == topicKind && isInternalTopic(n.name) || n.kind == groupKind && strings.HasPrefix(n.name, protocol.PrefixSystemGroup)
+	return (n.kind == topicKind && isInternalTopic(n.name)) || (n.kind == groupKind && strings.HasPrefix(n.name, protocol.PrefixSystemGroup))
 }
 
 func (n *Permission) resource() string { return kinds[n.kind] + ":" + n.name }
@@ -285,7 +285,7 @@ func appendPermissions(all []Permission, cmd *protocol.Command, cluster string) 
 				queues, _ := protocol.Property(value, protocol.PropInnerMultiDispatch)
 				all = AppendLightQueues(all, queues)
 			}
-		case !there && f.usage >= optional || protocol.IsBlank(value) && f.usage == optional:
+		case (!there && f.usage >= optional) || (protocol.IsBlank(value) && f.usage == optional):
 		case f.usage == halfTopic && (protocol.IsBlank(value) || value == protocol.TopicHalf):
 		case f.usage == commaList:
 			all = appendList(all, f.kind, value, is.actions, ",")

@@ -300,7 +300,7 @@ func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, erro
 				return nil, reject("%s has an unknown action.", strings.Join(p.Entries[i].Actions, ","))
 			}
 			// Java's brokers accept these, as a name that matches nothing, or as a shorter prefix than intended.
-			if given := p.Entries[i].Resource; strings.Contains(strings.TrimSuffix(given, "*"), "*") || r.pattern == literal && r.name == "" {
+			if given := p.Entries[i].Resource; strings.Contains(strings.TrimSuffix(given, "*"), "*") || (r.pattern == literal && r.name == "") {
 				return nil, reject("%s is not a resource: want a name, or a prefix with one * at its end.", given)
 			}
 			if at := entryOf(own, entry.Resource); at >= 0 {

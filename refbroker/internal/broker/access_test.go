@@ -111,7 +111,7 @@ func TestAccess(t *testing.T) {
 		{root, protocol.CodeUpdateBrokerConfig, nil, []byte("authenticationEnabled=false\n"), protocol.RespInvalidParameter, "does not change at run time"},
 	} {
 		got := tt.by.Call(tt.code, tt.f, tt.body)
-		if said := got.Remark + string(got.Body); got.Status != tt.want || !strings.Contains(said, tt.said) || tt.said == "" && said != "" {
+		if said := got.Remark + string(got.Body); got.Status != tt.want || !strings.Contains(said, tt.said) || (tt.said == "" && said != "") {
 			t.Errorf("%s %v: code %d %s, want %d %s", tt.code.Name(), tt.f, got.Status, said, tt.want, tt.said)
 		}
 	}

@@ -156,7 +156,7 @@ func TestFlowControl(t *testing.T) {
 				return time.Since(began) < 5*time.Millisecond
 			})
 			close(release)
-			if tc.want == "" && got != "" || !strings.HasPrefix(got, tc.want) {
+			if (tc.want == "" && got != "") || !strings.HasPrefix(got, tc.want) {
 				t.Errorf("%q, want %q", got, tc.want)
 			}
 			if strings.Contains(got, "CLEAN_QUEUE") && !strings.HasSuffix(got, "ms, size of queue: 0") {

@@ -148,7 +148,7 @@ func (o *outage) restart(i int) *peer {
 	eventually(o.T, "a role, or a reason to wait", func() bool {
 		// A replica outside the SyncStateSet silently waits for a master. That is the case with a new id, and if
 		// a heartbeat that was in flight during crashAll got another replica elected.
-		return b.replica.HasRole() || len(waits.seen) > 0 || b.store.Stats().DamagedBytes > 0 || b.identity.ID() != 0 && !o.isMember(o.peers[i])
+		return b.replica.HasRole() || len(waits.seen) > 0 || b.store.Stats().DamagedBytes > 0 || (b.identity.ID() != 0 && !o.isMember(o.peers[i]))
 	})
 	return o.peers[i]
 }

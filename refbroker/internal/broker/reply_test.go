@@ -157,7 +157,7 @@ func TestReplyFailures(t *testing.T) {
 	} {
 		resp := p.reply(true, tc.h, tc.body)
 		id, _ := resp.Fields.Get("msgId")
-		if resp.Status != tc.code || resp.Remark != tc.remark || tc.id != (len(id) > 1) || resp.Status == 0 && id == "" {
+		if resp.Status != tc.code || resp.Remark != tc.remark || tc.id != (len(id) > 1) || (resp.Status == 0 && id == "") {
 			t.Errorf("%s: %d %q, id %q, want %d %q", tc.name, resp.Status, resp.Remark, id, tc.code, tc.remark)
 		}
 		if region, _ := resp.Fields.Get(protocol.PropMsgRegion); region != "DefaultRegion" {

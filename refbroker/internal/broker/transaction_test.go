@@ -203,7 +203,7 @@ func TestUndeliverableMessages(t *testing.T) {
 			h.SysFlag = tc.sysFlag
 			h.Batch = batch
 			resp := p.Call(protocol.CodeSendMessageV2, protocol.HeaderFields(h), protocol.AppendBatchItem(nil, 0, []byte("x"), ""))
-			if resp.Status != protocol.RespMessageIllegal || !batch && !strings.Contains(resp.Remark, tc.remark) {
+			if resp.Status != protocol.RespMessageIllegal || (!batch && !strings.Contains(resp.Remark, tc.remark)) {
 				t.Errorf("%+v, batch %t: code %d %s", tc, batch, resp.Status, resp.Remark)
 			}
 		}

@@ -178,7 +178,7 @@ func (b *Budget) addFixed(a *Account, n int64) {
 	for b.fixed > b.limit/4*3 {
 		idlest := a
 		for other := range b.accounts {
-			if idlest == a || other != a && other.active.Load() < idlest.active.Load() {
+			if idlest == a || (other != a && other.active.Load() < idlest.active.Load()) {
 				idlest = other
 			}
 		}

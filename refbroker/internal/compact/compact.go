@@ -86,7 +86,7 @@ func (l *Log) rewrite(ctx context.Context, old []segment, done int64, newest map
 	var last Record
 	err := l.each(ctx, old, 0, func(r *Record) error {
 		last = *r
-		if r.QueueOffset < newest[r.key()] || len(r.Body) == 0 && r.QueueOffset > done {
+		if r.QueueOffset < newest[r.key()] || (len(r.Body) == 0 && r.QueueOffset > done) {
 			return nil
 		}
 		return w.add(&r.Message, r.Bytes)

@@ -140,7 +140,7 @@ func (l *Live[T]) Lines() string {
 func (l *Live[T]) values() map[string]string {
 	values := maps.Clone(l.extra)
 	for key, value := range Values(l.Get()) {
-		if l.explicit[key] || value != "" && !strings.HasPrefix(key, "tls.") {
+		if l.explicit[key] || (value != "" && !strings.HasPrefix(key, "tls.")) {
 			values[key] = value
 		}
 	}

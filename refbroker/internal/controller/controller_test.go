@@ -435,7 +435,7 @@ func TestFailover(t *testing.T) {
 			}
 			another := func() bool { return len(g.log.find("controller leads")) > 1 } // leader, after a stall of half a second
 			await(t, "events in the log", func() bool {
-				return another() || len(g.log.find(logChanged)) >= 4 && len(g.log.find(logNotified)) == 2 // two elections, two living replicas at least
+				return another() || (len(g.log.find(logChanged)) >= 4 && len(g.log.find(logNotified)) == 2) // two elections, two living replicas at least
 			})
 			lost := g.log.find(logLost)
 			elected := g.log.find(logElected)

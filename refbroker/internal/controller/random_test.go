@@ -55,7 +55,7 @@ func (h *history) check(e *event, after *syncStateInfo) error {
 
 // checkMaster checks that a new master was allowed to become one.
 func (h *history) checkMaster(e *event, before, after *syncStateInfo) error {
-	if after.Master == 0 || before != nil && after.Master == before.Master {
+	if after.Master == 0 || (before != nil && after.Master == before.Master) {
 		return nil
 	}
 	switch {

@@ -137,7 +137,7 @@ func (g *requestGuard) checkSnapshot(q *raft.InstallSnapshotRequest, data []byte
 		return err
 	case q.SnapshotVersion != raft.SnapshotVersionMax || q.LastLogIndex > maxIndex || q.LastLogTerm > q.Term:
 		return errors.New("a snapshot has an invalid version, index or term")
-	case q.LastLogIndex < applied || len(stored) > 0 && q.LastLogTerm < stored[0].Term:
+	case q.LastLogIndex < applied || (len(stored) > 0 && q.LastLogTerm < stored[0].Term):
 		return errors.New("a snapshot is older than the state of this controller")
 	}
 	_, err = decodeSnapshot(bytes.NewReader(data))

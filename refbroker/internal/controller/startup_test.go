@@ -53,7 +53,7 @@ func TestGroupSettings(t *testing.T) {
 		cfg := DefaultConfig()
 		tc.set(&cfg)
 		_, err := cfg.group()
-		if tc.want == "" && err != nil || tc.want != "" && (!errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), tc.want)) {
+		if (tc.want == "" && err != nil) || (tc.want != "" && (!errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), tc.want))) {
 			t.Errorf("%q %q: %v, want %q", cfg.Peers, cfg.JRaftPeers, err, tc.want)
 		}
 	}

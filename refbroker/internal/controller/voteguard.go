@@ -68,7 +68,7 @@ func (n *voteGuard) isUnsafeCandidate(id []byte, last uint64) bool {
 	}
 	others := n.queryPeerLogs(string(id))
 	n.isNewGroup = !others.nonEmpty && (n.isNewGroup || last <= firstEntry)
-	return others.nonEmpty || others.unknown && !n.isNewGroup
+	return others.nonEmpty || (others.unknown && !n.isNewGroup)
 }
 
 // forward passes a request to Raft. The controller has caught up when its log has all entries that the leader

@@ -251,7 +251,7 @@ func TestEndpoint(t *testing.T) {
 		"ftp://collector:4317": "", ":4317": "", "http://:4317": "", "http://collector:port": "",
 	} {
 		s := Settings{Target: target}
-		if u, err := s.endpoint(); (err != nil) != (want == "") || err == nil && u.String() != want {
+		if u, err := s.endpoint(); (err != nil) != (want == "") || (err == nil && u.String() != want) {
 			t.Errorf("%s: %v, %v, want %q", target, u, err, want)
 		}
 	}

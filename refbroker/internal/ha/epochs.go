@@ -186,7 +186,7 @@ func (e *epochCache) appendFromMaster(masters []Epoch, next Epoch) error {
 	all := slices.Clone(e.all)
 	add := func(m Epoch) {
 		n := len(all)
-		if m.Epoch <= next.Epoch && (n == 0 || m.Epoch > all[n-1].Epoch && m.Start >= all[n-1].Start) {
+		if m.Epoch <= next.Epoch && (n == 0 || (m.Epoch > all[n-1].Epoch && m.Start >= all[n-1].Start)) {
 			all = append(all, Epoch{Epoch: m.Epoch, Start: m.Start})
 		}
 	}

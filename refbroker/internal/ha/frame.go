@@ -101,7 +101,7 @@ func decodeFrame(b []byte, auto bool) (f frame, err error) {
 	} else {
 		f.offset, size = int64(be.Uint64(b)), be.Uint32(b[8:])
 	}
-	if size > maxReceived || f.offset < -1 || f.offset < 0 && size > 0 || f.offset > math.MaxInt64-maxReceived {
+	if size > maxReceived || f.offset < -1 || (f.offset < 0 && size > 0) || f.offset > math.MaxInt64-maxReceived {
 		return f, fmt.Errorf("%w: %d bytes at offset %d", errProtocol, size, f.offset)
 	}
 	f.size = int(size)
@@ -167,7 +167,7 @@ func decodeEpochs(b []byte) ([]Epoch, error) {
 	epochs := make([]Epoch, 0, len(b)/epochSize)
 	for ; len(b) >= epochSize; b = b[epochSize:] {
 		e := Epoch{Epoch: int32(be.Uint32(b)), Start: int64(be.Uint64(b[4:]))}
-		if n := len(epochs); e.Start < 0 || n > 0 && (e.Epoch <= epochs[n-1].Epoch || e.Start < epochs[n-1].Start) {
+		if n := len(epochs); e.Start < 0 || (n > 0 && (e.Epoch <= epochs[n-1].Epoch || e.Start < epochs[n-1].Start)) {
 			return nil, fmt.Errorf("%w: epoch %d begins at %d", errProtocol, e.Epoch, e.Start)
 		}
 		epochs = append(epochs, e)

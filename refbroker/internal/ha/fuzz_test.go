@@ -180,7 +180,7 @@ func TestEpochFile(t *testing.T) {
 			}
 		}
 		e, err := openEpochs(vfs.OS, path)
-		if (err != nil) != row.fails || err == nil && e.last().Epoch != row.last {
+		if (err != nil) != row.fails || (err == nil && e.last().Epoch != row.last) {
 			t.Errorf("%s: %+v, %v", row.name, e, err)
 		}
 	}

@@ -298,7 +298,7 @@ func (l *link) send() error {
 		}
 		beat := ms(l.n.cfg().HaSendHeartbeatInterval)
 		rest := beat - time.Since(last)
-		if rest <= 0 || rested && l.n.opt.AutoSwitch && l.n.ConfirmOffset() != l.confirmed {
+		if rest <= 0 || (rested && l.n.opt.AutoSwitch && l.n.ConfirmOffset() != l.confirmed) {
 			if err := l.write(l.next.Load(), nil); err != nil {
 				return err
 			}
@@ -449,7 +449,7 @@ type ackWaiters struct {
 }
 
 func (a *ackWaiters) await(end int64, acks int, w store.Waiter) {
-	if acks == 0 || acks == 1 || acks == AllAcks && !a.n.opt.AutoSwitch {
+	if acks == 0 || acks == 1 || (acks == AllAcks && !a.n.opt.AutoSwitch) {
 		w.Stored(store.PutOK)
 		return
 	}

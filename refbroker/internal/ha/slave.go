@@ -375,7 +375,7 @@ func (s *stream) processBuffer() error {
 				return err
 			}
 			p += header
-			if f.offset != s.at || s.auto && f.epoch != s.epoch.Epoch {
+			if f.offset != s.at || (s.auto && f.epoch != s.epoch.Epoch) {
 				run, err = nil, s.write(run)
 				if err != nil {
 					return err

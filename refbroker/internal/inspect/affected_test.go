@@ -101,7 +101,7 @@ func (g *goStore) expect(damaged, lost MessageRanges) {
 		g.t.Fatalf("sound %v, %+v\n-want +got:\n%s", r.Sound, r.Findings, d)
 	}
 	if slices.ContainsFunc(r.Findings, func(f Finding) bool {
-		return !strings.HasPrefix(f.File, "commitlog") && f.File != "cut" || strings.Contains(f.What, "a recovery")
+		return (!strings.HasPrefix(f.File, "commitlog") && f.File != "cut") || strings.Contains(f.What, "a recovery")
 	}) {
 		g.t.Fatalf("found %+v", r.Findings)
 	}

@@ -130,7 +130,7 @@ func (d *Dump) Records(f *Directory, to io.Writer) (end int64, why, err error) {
 		return 0, nil, err
 	}
 	end, why, err = f.Records(from, func(r *Record) error {
-		if r.At < d.From || d.Topic != "" && r.Topic != d.Topic || d.Queue >= 0 && r.QueueID != d.Queue {
+		if r.At < d.From || (d.Topic != "" && r.Topic != d.Topic) || (d.Queue >= 0 && r.QueueID != d.Queue) {
 			return nil
 		}
 		l := newRecordLine(r, d.Body)

@@ -102,7 +102,7 @@ func Open(cfg Settings) (*Directory, error) {
 	}
 	f.Running = locked(f.path("lock"))
 	_, err = os.Stat(f.path("abort"))
-	f.Crashed = err == nil || f.offsets != nil && f.offsets.Running
+	f.Crashed = err == nil || (f.offsets != nil && f.offsets.Running)
 	return f, nil
 }
 

@@ -502,8 +502,8 @@ func (v *verifier) checkDanglingUnits(q *queueCheck, end int64) error {
 			continue
 		}
 		var rec Record
-		if !v.f.recordOf(u, &rec) || !strings.HasPrefix(q.topic, protocol.PrefixLMQ) &&
-			(rec.Topic != q.topic || rec.QueueID != q.id || rec.QueueOffset != u.Offset) {
+		if !v.f.recordOf(u, &rec) || (!strings.HasPrefix(q.topic, protocol.PrefixLMQ) &&
+			(rec.Topic != q.topic || rec.QueueID != q.id || rec.QueueOffset != u.Offset)) {
 			if !v.f.Crashed { // after a crash, units may be ahead of the log
 				v.addAffected(q, u.Offset, int64(max(u.Count, 1)), true)
 			}

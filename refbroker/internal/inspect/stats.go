@@ -121,7 +121,7 @@ func (s *Stats) addQueue(f *Directory, q *queueFiles, t *TopicStats, ends map[qu
 
 // earlier returns the smaller of two times, ignoring 0.
 func earlier(a, b int64) int64 {
-	if a == 0 || b != 0 && b < a {
+	if a == 0 || (b != 0 && b < a) {
 		return b
 	}
 	return a

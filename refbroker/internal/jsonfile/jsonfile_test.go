@@ -210,7 +210,7 @@ func TestDamageAfterInterruptedFirstSave(t *testing.T) {
 					got = string(b)
 					return nil
 				})
-				if err != nil || got != content && (saved || got != "") {
+				if err != nil || (got != content && (saved || got != "")) {
 					t.Fatalf("after %d steps and damage to %s: loaded %q, %v", steps, victim, got, err)
 				}
 			}

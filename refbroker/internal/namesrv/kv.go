@@ -30,7 +30,7 @@ type kvTable struct {
 func loadKV(path string, log *slog.Logger) (*kvTable, error) {
 	k := &kvTable{path: path, log: log, table: map[string]map[string]string{}}
 	data, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(bytes.TrimSpace(data)) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(bytes.TrimSpace(data)) == 0) {
 		return k, nil
 	}
 	if err != nil {

@@ -247,7 +247,7 @@ func TestMessagesOfOthers(t *testing.T) {
 		f.next(protocol.CodeViewMessageByID, "offset", "7").Error(protocol.RespServiceNotAvailable, "no master any more")
 	}()
 	back, err := client.Invoke(t.Context(), p.RemotingAddr(), sentBack())
-	if after, asking := route(); err != nil || back.Status != protocol.RespSystemError || !asking && !after.After(before) {
+	if after, asking := route(); err != nil || back.Status != protocol.RespSystemError || (!asking && !after.After(before)) {
 		t.Errorf("a broker that is no master any more: %+v, %v; the old route stays", back, err)
 	}
 	a, err := alice.ChangeInvisibleDuration(t.Context(), &v2.ChangeInvisibleDurationRequest{Topic: named("other"), Group: named("g"), ReceiptHandle: receipt})

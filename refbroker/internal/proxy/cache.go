@@ -54,7 +54,7 @@ func (c *cache[V]) get(ctx context.Context, name string) (V, error) {
 	defer c.mu.Unlock()
 	now := time.Now()
 	e := c.entry(name, now)
-	if e.loading != nil && (e.fetched.IsZero() || c.strict && now.Sub(e.fetched) > c.refresh) {
+	if e.loading != nil && (e.fetched.IsZero() || (c.strict && now.Sub(e.fetched) > c.refresh)) {
 		return c.wait(ctx, e)
 	}
 	return e.value, e.err

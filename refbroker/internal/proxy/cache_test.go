@@ -128,7 +128,7 @@ func TestStrictCache(t *testing.T) {
 		}
 		want := func(name string, value int, why error) {
 			t.Helper()
-			if got, err := c.get(t.Context(), name); err == nil && got != value || !errors.Is(err, why) {
+			if got, err := c.get(t.Context(), name); (err == nil && got != value) || !errors.Is(err, why) {
 				t.Errorf("%s is %d, %v, want %d, %v", name, got, err, value, why)
 			}
 			synctest.Wait()

@@ -597,7 +597,7 @@ func TestLimits(t *testing.T) {
 	} {
 		p := &Proxy{config: DefaultConfig()}
 		change(&p.config)
-		if _, err := p.propertiesOf(&caller{}, message("T", "a", nil)); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if _, err := p.propertiesOf(&caller{}, message("T", "a", nil)); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}

@@ -261,7 +261,7 @@ func (w *twin) next(topic, group, body string) *v2.Message {
 	w.t.Helper()
 	for end := time.Now().Add(testTimeout); time.Now().Before(end); {
 		status, all, err := w.receive(receiving(w.own(topic), w.own(group)))
-		if code := status.GetCode(); err != nil || code != v2.Code_OK && code != v2.Code_MESSAGE_NOT_FOUND {
+		if code := status.GetCode(); err != nil || (code != v2.Code_OK && code != v2.Code_MESSAGE_NOT_FOUND) {
 			w.t.Fatalf("%s receives %v, %v", w.name, status, err)
 		}
 		var found *v2.Message

@@ -151,7 +151,7 @@ func bufferSize(n int) int64 {
 func (c *meteredConn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	c.out.scan(b, func(h frameHeader) {
-		if h.kind == frameReset || h.kind == frameHeaders && h.flags&flagEndStream != 0 {
+		if h.kind == frameReset || (h.kind == frameHeaders && h.flags&flagEndStream != 0) {
 			c.end(h.stream)
 		}
 	})

@@ -195,7 +195,7 @@ func (b *propertyBuilder) addTagAndKeys(system *v2.SystemProperties) error {
 	b.set(protocol.PropTags, tag)
 	b.size += len(tag)
 	for _, key := range keys {
-		if key != "" && protocol.IsBlank(key) || hasControl(key) {
+		if (key != "" && protocol.IsBlank(key)) || hasControl(key) {
 			return statusErrorf(v2.Code_ILLEGAL_MESSAGE_KEY, "the key %q is blank or has a control character", key)
 		}
 		b.size += len(key)
@@ -272,7 +272,7 @@ func (b *propertyBuilder) addGroup(system *v2.SystemProperties) error {
 	if group == "" {
 		return nil
 	}
-	if protocol.IsBlank(group) || hasControl(group) || limit > 0 && len(group) >= limit {
+	if protocol.IsBlank(group) || hasControl(group) || (limit > 0 && len(group) >= limit) {
 		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_GROUP, "the message group %q is blank, has a control character, or has %d bytes or more",
 			group, limit)
 	}
@@ -380,7 +380,7 @@ func nameProblem(name string, maximum int) string {
 // hasControl reports whether s has a control character, or is not valid text. Control
 // characters separate the properties of a message.
 func hasControl(s string) bool {
-	return !utf8.ValidString(s) || strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r >= 0x7F && r <= 0x9F })
+	return !utf8.ValidString(s) || strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || (r >= 0x7F && r <= 0x9F) })
 }
 
 // resource splits a name of the form namespace%name. The prefix of a retry or dead letter

@@ -578,7 +578,7 @@ func TestInvisibleTime(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		10*time.Second - 1: "the invisibleTime is too small", 10 * time.Second: "", 12 * time.Hour: "", 12*time.Hour + 1: "the invisibleTime is too large",
 	} {
-		if err := p.checkInvisible(d, 10*time.Second); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := p.checkInvisible(d, 10*time.Second); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v, want %q", d, err, want)
 		}
 	}
@@ -601,7 +601,7 @@ func TestConfigCheck(t *testing.T) {
 		c := DefaultConfig()
 		c.NamesrvAddr = "127.0.0.1:9876"
 		change(&c)
-		if err := c.Check(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := c.Check(); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}

@@ -381,7 +381,7 @@ func TestConnections(t *testing.T) {
 		go func() { f.next(protocol.CodeGetConsumerConnectionList, "consumerGroup", group).Reply(broker) }()
 		cmd := &protocol.Command{Code: protocol.CodeGetConsumerConnectionList, Fields: protocol.Fields{{Key: "consumerGroup", Value: group}}}
 		response, err := client.Invoke(t.Context(), p.RemotingAddr(), cmd)
-		if err != nil || response.Status != broker.Status && response.Status != protocol.RespSuccess {
+		if err != nil || (response.Status != broker.Status && response.Status != protocol.RespSuccess) {
 			t.Fatalf("%+v, %v", response, err)
 		}
 		var body protocol.ConsumerConnection

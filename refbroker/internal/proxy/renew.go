@@ -145,7 +145,7 @@ func (p *Proxy) renew(one *heldMessage) {
 		one.failed++
 		p.log.Warn("cannot renew the invisible time of a message", "topic", one.topic, "group", one.group, "times", one.failed, "err", err)
 	}
-	if last || one.failed >= p.config.MaxRenewRetryTimes && err != nil || isFinal(err) {
+	if last || (one.failed >= p.config.MaxRenewRetryTimes && err != nil) || isFinal(err) {
 		p.clients.endRenewal(one)
 	}
 }

@@ -180,7 +180,7 @@ func (p *Proxy) transactionTopicsByMaster(ctx context.Context, topics []string) 
 		if ctx.Err() != nil { // there may be thousands, and each is slow while no name server responds
 			return nil
 		}
-		if kind, err := p.types.get(ctx, topic); err != nil || kind != typeTransaction && kind != typeMixed {
+		if kind, err := p.types.get(ctx, topic); err != nil || (kind != typeTransaction && kind != typeMixed) {
 			continue
 		}
 		rt, err := p.routes.get(ctx, topic)

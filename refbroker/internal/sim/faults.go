@@ -353,7 +353,7 @@ func (in *injection) impairDisk() {
 		n.diskFaults = n.diskFaults - 1
 		readOnly = n.readOnly
 	})
-	if failsSyncs || readOnly && in.Kind == history.DiskFailure {
+	if failsSyncs || (readOnly && in.Kind == history.DiskFailure) {
 		in.keepDown(history.Fault{Kind: history.Restart, Detail: "by the operator"}, in.targets, func(n *node) {
 			in.stop(n, history.Restart, 0)
 		})

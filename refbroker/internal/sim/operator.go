@@ -139,7 +139,7 @@ func (c *cluster) repairReplication(slave *node, err error) {
 	simulator.Run(func() {
 		c.operator.Go(func() {
 			// Without a common epoch, a slave cannot truncate what its master has lost.
-			c.requireCause(needsOperator, slave, err, func(n *node) bool { return n.victim || slave.Slave && !n.Slave && n.lostWrites })
+			c.requireCause(needsOperator, slave, err, func(n *node) bool { return n.victim || (slave.Slave && !n.Slave && n.lostWrites) })
 			c.wipe(slave)
 		})
 	})

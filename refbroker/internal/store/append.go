@@ -314,7 +314,7 @@ func (s *Store) offsetProps(m *protocol.Message) (*offsetProps, Status) {
 		return nil, PutOK
 	}
 	num, has := protocol.Property(m.Properties, protocol.PropInnerNum)
-	if has && !inner || inner && !s.queues.kindOf(m.Topic).batch {
+	if (has && !inner) || (inner && !s.queues.kindOf(m.Topic).batch) {
 		return nil, MessageIllegal
 	}
 	l := &offsetProps{inner: inner, count: 1, hasPropCRC: s.needsPropCRC(m)}

@@ -139,7 +139,7 @@ func openCheckpoint(fsys vfs.FS, path string) (*checkpoint, error) {
 	}
 	c.data.decode(original)
 	c.data.damaged = c.data.damaged || truncated
-	if c.data.durableOffset() != unknownOffset || !c.data.damaged && isWrittenByJava(original, backup) {
+	if c.data.durableOffset() != unknownOffset || (!c.data.damaged && isWrittenByJava(original, backup)) {
 		return c, nil
 	}
 	var restored checkpointData

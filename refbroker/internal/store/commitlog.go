@@ -441,7 +441,7 @@ func (l *commitLog) close() {
 // hasRecord reports whether a unit is consistent with the log: the unit is blank, or its record exists, has expired, is damaged
 // or is lost.
 func (l *commitLog) hasRecord(u unit) bool {
-	if u.blank() || u.phys < l.minOffset() || u.valid() && (u.end() <= l.cleanEnd || u.lost() && u.end() <= l.FileEnd()) {
+	if u.blank() || u.phys < l.minOffset() || (u.valid() && (u.end() <= l.cleanEnd || (u.lost() && u.end() <= l.FileEnd()))) {
 		return true
 	}
 	if !u.valid() {
@@ -457,7 +457,7 @@ func (l *commitLog) hasRecord(u unit) bool {
 	}
 	// If the next record starts where the unit says, the unit is right and its record is damaged.
 	return isRecord(f.data[u.phys-f.base:u.end()-f.base], &u) ||
-		f.touchRecord(u.end(), f.end()) == nil && startsRecord(f.data[u.end()-f.base:], u.end())
+		(f.touchRecord(u.end(), f.end()) == nil && startsRecord(f.data[u.end()-f.base:], u.end()))
 }
 
 // FileEnd returns the end of the last segment.

@@ -88,7 +88,7 @@ func TestPreallocation(t *testing.T) {
 		s := open(t, cfg, Options{FS: preallocWrites(&writes, never)})
 		s.put(message("T", 0, "first"))
 		first := (*s.log.files.Load())[0].path
-		if got := blocksOf(t, first); mode == SyncFlush && got < preallocChunk || mode == AsyncFlush && got > 1<<16 {
+		if got := blocksOf(t, first); (mode == SyncFlush && got < preallocChunk) || (mode == AsyncFlush && got > 1<<16) {
 			t.Errorf("%s: %d bytes are allocated for one record", mode, got)
 		}
 		var all sync.WaitGroup
@@ -104,7 +104,7 @@ func TestPreallocation(t *testing.T) {
 		all.Wait()
 		// At most two writes for each segment.
 		files := int64(len(*s.log.files.Load()))
-		if n := writes.Load(); mode == AsyncFlush && n != 0 || mode == SyncFlush && (n < files || n > 2*files) {
+		if n := writes.Load(); (mode == AsyncFlush && n != 0) || (mode == SyncFlush && (n < files || n > 2*files)) {
 			t.Errorf("%s: %d writes ahead for %d files", mode, n, files)
 		}
 		s.awaitDispatch()

@@ -102,7 +102,7 @@ func (l *commitLog) StoredAt(phys, time int64) bool {
 		return true
 	}
 	t, ok := l.StoreTimeAt(phys)
-	return ok && t == time || l.isDamagedAt(phys, l.cleanEnd)
+	return (ok && t == time) || l.isDamagedAt(phys, l.cleanEnd)
 }
 
 // HasKey implements index.Log.
@@ -121,10 +121,10 @@ func (l *commitLog) HasKey(phys int64, hash int32) (has bool) {
 		var p dispatchProps
 		p.parse(m.Properties)
 		prefix := protocol.JavaHash(m.Topic + "#")
-		has = index.KeyHash(prefix, p.uniqKey) == hash || p.tags != "" &&
-			index.KeyHash(prefix, protocol.TagIndexKey(p.tags)) == hash
+		has = index.KeyHash(prefix, p.uniqKey) == hash || (p.tags != "" &&
+			index.KeyHash(prefix, protocol.TagIndexKey(p.tags)) == hash)
 		for key := range strings.SplitSeq(p.keys, " ") {
-			has = has || key != "" && index.KeyHash(prefix, key) == hash
+			has = has || (key != "" && index.KeyHash(prefix, key) == hash)
 		}
 	})
 	return has

@@ -420,8 +420,8 @@ func (s *Store) getCompacted(q *GetQuery, cq *queue, res *GetResult) bool {
 	}
 	res.Next = min(next, end)
 	for i := range records {
-		if r := &records[i]; r.QueueOffset < end && (q.Filter == nil || q.Filter.MatchUnit(r.Tags, nil) &&
-			q.Filter.MatchRecord(r.Bytes)) {
+		if r := &records[i]; r.QueueOffset < end && (q.Filter == nil || (q.Filter.MatchUnit(r.Tags, nil) &&
+			q.Filter.MatchRecord(r.Bytes))) {
 			s.restorePhysicalOffset(r)
 			res.Status = Found
 			res.Messages++

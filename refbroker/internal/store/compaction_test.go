@@ -59,7 +59,7 @@ func (s *testStore) newest() (values map[string]string, count int) {
 	defer res.Release()
 	for at := int64(0); at < s.next("C"); at = res.Next {
 		s.Get(GetQuery{Topic: "C", Offset: at, MaxMessages: 5}, &res)
-		if res.Status != Found && res.Status != NoMatchedMessage || res.Next <= at {
+		if (res.Status != Found && res.Status != NoMatchedMessage) || res.Next <= at {
 			s.t.Fatalf("at %d: %v, go on at %d", at, res.Status, res.Next)
 		}
 		n := 0

@@ -171,7 +171,7 @@ func (q *queue) truncateCompacted() error {
 // truncateFromPhys removes the units of records at or after a physical offset, and everything from the first invalid unit
 // on. If the last unit is valid and before that offset, nothing is removed.
 func (q *queue) truncateFromPhys(phys int64) error {
-	out := func(u unit) bool { return !u.valid() || !u.blank() && u.phys >= phys }
+	out := func(u unit) bool { return !u.valid() || (!u.blank() && u.phys >= phys) }
 	first := q.firstUnit()
 	end := q.end.Load()
 	n := end
@@ -220,7 +220,7 @@ func (q *queue) setMin(logMin int64) error {
 	if q.end.Load() == first {
 		return nil
 	}
-	if u, err := q.unit(first); err != nil || !u.blank() && u.phys >= logMin {
+	if u, err := q.unit(first); err != nil || (!u.blank() && u.phys >= logMin) {
 		q.min.Store(u.base)
 		return err
 	}
@@ -625,7 +625,7 @@ func lastUsed(f vfs.File, at, size int64) (int64, error) {
 
 // isOrdered reports whether u can follow a unit whose record ends at before.
 func (q *queue) isOrdered(u unit, before int64) bool {
-	return u.blank() || u.phys >= before && u.end() > u.phys && u.end() <= q.log.FileEnd()
+	return u.blank() || (u.phys >= before && u.end() > u.phys && u.end() <= q.log.FileEnd())
 }
 
 // damageAttrs returns log attributes that locate the damage.
@@ -650,7 +650,7 @@ func (q *queue) restoreEnd() error {
 func (q *queue) backToExpired(n, logMin int64) (int64, error) {
 	for first := q.firstUnit(); n > first; n-- {
 		u, err := q.unit(n - 1)
-		if err != nil || u.blank() || u.phys >= 0 && u.phys < logMin {
+		if err != nil || u.blank() || (u.phys >= 0 && u.phys < logMin) {
 			return n, err
 		}
 	}

@@ -174,7 +174,7 @@ func (u *unitFiles) list(restore bool) (lost int64, err error) {
 		return lost, err
 	}
 	for i, f := range found {
-		if f.base%u.fileSize != 0 || i > 0 && f.base != found[i-1].base+u.fileSize {
+		if f.base%u.fileSize != 0 || (i > 0 && f.base != found[i-1].base+u.fileSize) {
 			return lost, vfs.Repairablef("%s does not follow the previous file; move it away, or %s", f.path, rebuildAdvice(root))
 		}
 		u.files = append(u.files, &cqFile{base: f.base, owner: u})
@@ -421,7 +421,7 @@ func (u *unitFiles) truncate(end int64) error {
 	u.truncateTail(end)
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	last := func(n int) bool { return n == 0 || u.files[n-1].base < end*u.unitSize || n == 1 && end != 0 }
+	last := func(n int) bool { return n == 0 || u.files[n-1].base < end*u.unitSize || (n == 1 && end != 0) }
 	for n := len(u.files); !last(n); n-- {
 		err := u.remove(n - 1)
 		if err == nil && !last(n-1) {

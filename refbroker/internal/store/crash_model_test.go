@@ -128,7 +128,7 @@ func (m *model) compareLog(s *Store, log []protocol.Message, power bool) error {
 		if seen[old.name()] {
 			continue
 		}
-		if old.end() <= m.sure || !power && m.cache {
+		if old.end() <= m.sure || (!power && m.cache) {
 			return fmt.Errorf("%s at %d…%d is lost; %d was durable, power cut %v, log is %d…%d",
 				old.name(), old.PhysicalOffset, old.end(), m.sure, power, s.log.minOffset(), s.log.writeOffset.Load())
 		}
@@ -381,7 +381,7 @@ func (m *model) compareIndex(s *Store) error {
 				}
 			})
 			indexed := in[name] && msg.SysFlag&protocol.SysFlagTransaction != protocol.SysFlagRollback
-			if indexed && !slices.Equal(got, []string{name}) || !indexed && len(got) > 0 {
+			if (indexed && !slices.Equal(got, []string{name})) || (!indexed && len(got) > 0) {
 				return fmt.Errorf("index has %q for key %s of %s, which is %s", got, key, name, fateNames[msg.fate])
 			}
 		}

@@ -224,7 +224,7 @@ func (c *trial) injectFault(op vfstest.Op, path string) error {
 		return nil
 	}
 	f.n--
-	if f.n == 0 || f.n < 0 && f.forever {
+	if f.n == 0 || (f.n < 0 && f.forever) {
 		f.hit = true
 		f.synced = f.synced || op == vfstest.OpSync || op == vfstest.OpSyncDir
 		c.logf("%v of %s fails", op, strings.TrimPrefix(path, "/store"))
@@ -552,7 +552,7 @@ func (c *trial) checkCovered(times *checkpointData, durable, seen map[string][]b
 	units := map[queueKey]int64{}
 	for _, m := range c.model.log {
 		at := m.PhysicalOffset % size
-		covered := m.end() <= times.logOffset || byTime && m.StoreTimestamp < times.logTime || m.PhysicalOffset < trusted
+		covered := m.end() <= times.logOffset || (byTime && m.StoreTimestamp < times.logTime) || m.PhysicalOffset < trusted
 		if covered && !sameRange(durable, seen, filepath.Join("/store/commitlog", fileName(m.PhysicalOffset-at)), at, int64(m.StoreSize)) {
 			return fmt.Errorf("checkpoint says %+v, %s of %d at %d is not durable", *times, m.name(), m.StoreTimestamp, m.PhysicalOffset)
 		}

@@ -50,7 +50,7 @@ func (l *commitLog) verify(b []byte, at int64) int64 {
 		return 0
 	}
 	var m protocol.Message
-	if _, err := protocol.DecodeMessage(b, &m); err != nil || len(m.Body) > 0 && !m.VerifyBody() {
+	if _, err := protocol.DecodeMessage(b, &m); err != nil || (len(m.Body) > 0 && !m.VerifyBody()) {
 		return 0
 	}
 	if hasLostEnd(m.Properties, b[size:]) {
@@ -83,7 +83,7 @@ func (f *segment) slice(from, to int64) []byte { return f.data[from-f.base : min
 // hasHeaderAt reports whether a record or an end marker seems to start at a physical offset before end.
 func (f *segment) hasHeaderAt(at, end int64) bool {
 	b := f.slice(at, end)
-	return isEndOfFile(b) || len(b) >= protocol.OffSysFlag && physicalOffset(b) == at
+	return isEndOfFile(b) || (len(b) >= protocol.OffSysFlag && physicalOffset(b) == at)
 }
 
 // seek follows the records of the segment by their sizes, and returns the start of the record that contains a physical offset. If
@@ -109,11 +109,11 @@ func (l *commitLog) nextIntact(f *segment, damaged, end int64) int64 {
 		size := int64(binary.BigEndian.Uint32(b))
 		bodyEnd, sum := sumLengths(b)
 		for _, n := range []int64{sum, size} {
-			if next := damaged + n; n >= minRecordSize && (next == end || next < end && l.verify(f.slice(next, end), next) > 0) {
+			if next := damaged + n; n >= minRecordSize && (next == end || (next < end && l.verify(f.slice(next, end), next) > 0)) {
 				return next
 			}
 		}
-		if size == sum || physicalOffset(b) == damaged && bodyEnd < size && size-bodyEnd <= maxBytesAfterBody {
+		if size == sum || (physicalOffset(b) == damaged && bodyEnd < size && size-bodyEnd <= maxBytesAfterBody) {
 			from = max(from, damaged+size)
 		}
 	}
@@ -355,7 +355,7 @@ func (s *Store) MayDiffer(offset int64) (until int64, _ error) {
 	if err != nil {
 		return 0, err
 	}
-	if b := f.slice(around.from, around.to); isFiller(b) || isEndOfFile(b) && offset >= around.from+blankSize {
+	if b := f.slice(around.from, around.to); isFiller(b) || (isEndOfFile(b) && offset >= around.from+blankSize) {
 		return around.to, nil
 	}
 	return offset, nil

@@ -33,7 +33,7 @@ func failAt(t *testing.T, mode string, forever bool, k int64) bool {
 	}()
 	var gone atomic.Bool // the process is over: later operations are the test's
 	fsys := vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
-		if i := n.Add(1); !gone.Load() && (i == k || forever && i > k) {
+		if i := n.Add(1); !gone.Load() && (i == k || (forever && i > k)) {
 			what.CompareAndSwap(nil, fmt.Sprint(op, " ", path))
 			return fmt.Errorf("%w at operation %d", errBroken, i)
 		}

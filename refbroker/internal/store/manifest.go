@@ -78,7 +78,7 @@ func (s *Store) refreshManifest() {
 // countBefore returns the number of the first unit whose record is not before a physical offset.
 func (q *queue) countBefore(phys int64) (int64, error) {
 	end := q.end.Load()
-	if last, err := q.unit(end - 1); end == q.firstUnit() || err == nil && last.phys < phys {
+	if last, err := q.unit(end - 1); end == q.firstUnit() || (err == nil && last.phys < phys) {
 		return end, nil
 	}
 	n, _, err := q.search(func(u unit) bool { return !u.blank() && u.phys >= phys })
@@ -202,7 +202,7 @@ func (r *recovery) checkManifest() (int64, error) {
 func (q *queue) verifyFile(e manifestEntry) error {
 	first := e.Base / q.unitSize
 	crc, err := q.checksum(0, first, first+min(e.Units, q.unitsPerFile()))
-	if err != nil || q.damage != nil && q.damage.at <= first {
+	if err != nil || (q.damage != nil && q.damage.at <= first) {
 		return err
 	}
 	if crc == e.CRC {

@@ -204,7 +204,7 @@ func (g *getter) visitUnit(u *unit, n int64) bool {
 	if u.valid() && u.end() > g.end && u.end() <= g.s.log.writeOffset.Load() { // dispatched, but not confirmed
 		return g.stall()
 	}
-	if g.cq.isLost(u) || u.valid() && (u.phys < g.skipTo || !g.matchUnit(u)) {
+	if g.cq.isLost(u) || (u.valid() && (u.phys < g.skipTo || !g.matchUnit(u))) {
 		res.Next = u.nextOffset()
 		g.lastPhys = u.phys
 		return true
@@ -327,7 +327,7 @@ func (q *queue) checkedRecord(f *segment, u *unit, n, end int64) []byte {
 	b = b[:u.size:u.size]
 	m, ok := protocol.PeekPlacement(b)
 	if !ok || !isQueuedKind(m.SysFlag) ||
-		!q.isLight() && (m.Topic != q.topic || m.QueueID != q.id || m.QueueOffset != u.base && !q.isBetweenNeighbors(u, n)) {
+		(!q.isLight() && (m.Topic != q.topic || m.QueueID != q.id || (m.QueueOffset != u.base && !q.isBetweenNeighbors(u, n)))) {
 		return nil
 	}
 	return b

@@ -205,7 +205,7 @@ func TestGetSkipsNothing(t *testing.T) {
 			defer res.Release()
 			for next := int64(0); next < messages && !t.Failed(); next = res.Next {
 				s.Get(GetQuery{Topic: "T", Offset: next, MaxMessages: 1000}, &res)
-				if got := res.Next - next; res.Status == Found && got != int64(res.Messages) || res.Status != Found && got != 0 {
+				if got := res.Next - next; (res.Status == Found && got != int64(res.Messages)) || (res.Status != Found && got != 0) {
 					t.Errorf("%s: from offset %d to %d with %d messages", res.Status, next, res.Next, res.Messages)
 				}
 			}

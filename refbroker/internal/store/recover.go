@@ -182,7 +182,7 @@ func (s *Store) checkCheckpoint() error {
 func (r *recovery) chooseStart(queueEnd, needed int64) (trusted, first *segment) {
 	files := *r.s.log.files.Load()
 	i := len(files) - 1
-	for i > 0 && (r.clean && files[i].base > queueEnd || !r.clean && !r.isDurableBefore(files[i])) {
+	for i > 0 && ((r.clean && files[i].base > queueEnd) || (!r.clean && !r.isDurableBefore(files[i]))) {
 		i--
 	}
 	trusted = files[i]

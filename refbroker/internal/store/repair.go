@@ -275,7 +275,7 @@ func (r *repair) accept(f *segment, records Records, damaged span) ([]byte, span
 			if isEndOfFile(own) {
 				own = own[:blankSize]
 			}
-			sameLog = intact && bytes.HasPrefix(after, own) || sameLog && (!intact || isFiller(own))
+			sameLog = (intact && bytes.HasPrefix(after, own)) || (sameLog && (!intact || isFiller(own)))
 			return false
 		})
 	}

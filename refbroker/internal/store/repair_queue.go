@@ -149,7 +149,7 @@ func (r *repair) findLostMessages(f *segment, lost span) (known []lostMessage, _
 	fits := func(gap int64) bool { return gap == 0 || gap >= minRecordSize }
 	at := lost.from
 	for _, m := range all {
-		if fits(m.from-at) && (fits(lost.to-m.to) && m.to < f.end() || lost.to == f.end() && lost.to-m.to >= blankSize) {
+		if fits(m.from-at) && ((fits(lost.to-m.to) && m.to < f.end()) || (lost.to == f.end() && lost.to-m.to >= blankSize)) {
 			known, at = append(known, m), m.to
 		}
 	}
@@ -317,7 +317,7 @@ func (r *repair) findUnits(q *queue, in span) (units []unit, err error) {
 				damaged = ErrDamaged
 			} else if _, err := protocol.DecodeMessage(f.slice(part.from, part.to), &m); err == nil && isQueued(&m) && m.PhysicalOffset >= q.createdAtPhys {
 				p.parse(m.Properties)
-				if m.Topic == q.topic && m.QueueID == q.id || q.isLight() && slices.Contains(strings.Split(p.multi, lmqSeparator), q.topic) {
+				if (m.Topic == q.topic && m.QueueID == q.id) || (q.isLight() && slices.Contains(strings.Split(p.multi, lmqSeparator), q.topic)) {
 					if u, _, ok := r.dispatcher.makeUnit(&m, q, &p); ok {
 						units = append(units, u)
 					}

@@ -66,7 +66,7 @@ func (v *victim) damageRandomly(random *rand.Rand) {
 			t.Logf("flipped a bit of %s at %d", name, at)
 			b[at] ^= 1 << random.IntN(8)
 			must(t, os.WriteFile(v.files.path(name), b, 0o644))
-		case kind <= 1 || len(names) == 1 && prefix == "commitlog/":
+		case kind <= 1 || (len(names) == 1 && prefix == "commitlog/"):
 			t.Logf("truncated %s at %d", name, at)
 			v.truncateFile(name, int64(at))
 		default:

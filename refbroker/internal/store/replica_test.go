@@ -231,7 +231,7 @@ func TestReplicaConfirms(t *testing.T) {
 				t.Fatalf("dispatch stands at %d of %d", s.dispatcher.offset.Load(), end)
 			}
 		}
-		if at := s.dispatcher.offset.Load(); at > end || end-at > 300 && end%s.LogFileSize() > 300 {
+		if at := s.dispatcher.offset.Load(); at > end || (end-at > 300 && end%s.LogFileSize() > 300) {
 			t.Fatalf("confirmed to %d, dispatched to %d", end, at)
 		}
 	}

@@ -461,7 +461,7 @@ func (s *Store) deleteOldTails(age time.Duration) {
 	for i, c := range s.savedTails() {
 		total += c.bytes
 		old := age > 0 && time.Since(c.created) >= age
-		if !old && (i == 0 || i < maxTruncatedDirs && total <= maxTruncatedBytes) {
+		if !old && (i == 0 || (i < maxTruncatedDirs && total <= maxTruncatedBytes)) {
 			continue
 		}
 		if err := vfs.RemoveAll(s.fs, c.dir); err != nil {

@@ -106,7 +106,7 @@ func openCheckpointFile(fsys vfs.FS, path string) (*checkpointFile, error) {
 
 // write replaces the checkpoint and, if sync is set, makes it durable.
 func (f *checkpointFile) write(c Checkpoint, sync bool) error {
-	if c != f.written || sync && !f.durable { // a failed sync has dropped the last write
+	if c != f.written || (sync && !f.durable) { // a failed sync has dropped the last write
 		f.durable = false
 		if _, err := f.file.WriteAt(encodeCheckpointFile(c), 0); err != nil {
 			return fmt.Errorf("write the timer's checkpoint: %w", err)

@@ -187,7 +187,7 @@ func (t *Timer) deliverSlot(w *slotWork) (err error) {
 			}
 		}
 		w.units = w.units[:n-1]
-		if k := len(w.staged); k == maxStaged || k > 0 && (n == 1 || w.staged[k-1].res.Status != store.PutOK) {
+		if k := len(w.staged); k == maxStaged || (k > 0 && (n == 1 || w.staged[k-1].res.Status != store.PutOK)) {
 			if err := t.finishStaged(w); err != nil {
 				return err
 			}

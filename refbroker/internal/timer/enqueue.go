@@ -60,7 +60,7 @@ func (t *Timer) enqueue() (n int, err error) {
 	next, seen := p.next, int64(-1)
 	var last pendingAck // of the overdue messages
 	readErr := t.opt.Store.EachUnit(Topic, 0, next, func(u *store.Unit) bool {
-		if p.slave && next >= p.masterOffset || u.Phys < 0 || u.Size <= 0 || task.Stopped(t.stop) {
+		if (p.slave && next >= p.masterOffset) || u.Phys < 0 || u.Size <= 0 || task.Stopped(t.stop) {
 			return false
 		}
 		if !t.isEnqueued(u.Phys) {

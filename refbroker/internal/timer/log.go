@@ -83,7 +83,7 @@ func (l *unitLog) loadFile(base int64) error {
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	if n := len(l.files); size == 0 || n > 0 && l.files[n-1].base+l.fileSize != base {
+	if n := len(l.files); size == 0 || (n > 0 && l.files[n-1].base+l.fileSize != base) {
 		l.torn = true
 	}
 	if l.torn {
@@ -275,7 +275,7 @@ func (l *unitLog) expire(minPhys int64) (removed int, err error) {
 func (l *unitLog) searchStart(phys int64) (int64, error) {
 	r := unitReader{log: l}
 	for i := len(l.files) - 1; i > 0; i-- {
-		if u, ok, err := r.unit(l.files[i].base); err != nil || ok && u.phys < phys {
+		if u, ok, err := r.unit(l.files[i].base); err != nil || (ok && u.phys < phys) {
 			return l.files[i].base, err
 		}
 	}

@@ -88,7 +88,7 @@ func (s *logStore) Lookup(phys int64, f func(b []byte) error) error {
 		return s.unreadable
 	}
 	i, ok := slices.BinarySearchFunc(s.records, phys, func(r record, at int64) int { return int(r.phys - at) })
-	if !ok || s.kept > 0 && *s.now-s.records[i].m.StoreTimestamp > s.kept {
+	if !ok || (s.kept > 0 && *s.now-s.records[i].m.StoreTimestamp > s.kept) {
 		return store.ErrNotFound
 	}
 	return f(s.records[i].b)

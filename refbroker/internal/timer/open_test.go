@@ -232,7 +232,7 @@ func TestPrecisionChanges(t *testing.T) {
 				m := &w.store.records[i].m
 				out, _ := protocol.Property(m.Properties, protocol.PropTimerOutMs)
 				due, err := strconv.ParseInt(out, 10, 64)
-				if at := m.StoreTimestamp; err != nil || m.Topic != Topic && (at < due+100 || at > max(due, again)+tc.after+100) {
+				if at := m.StoreTimestamp; err != nil || (m.Topic != Topic && (at < due+100 || at > max(due, again)+tc.after+100)) {
 					t.Errorf("%s, for %d, came at %d (%v)", m.Body, due-start, at-start, err)
 				}
 			}
@@ -301,7 +301,7 @@ func checkGolden(t *testing.T, s *store.Store, begin int64, late bool) {
 		got = append(got, string(m.Body))
 		value, _ := protocol.Property(m.Properties, protocol.PropTimerOutMs)
 		out, err := strconv.ParseInt(value, 10, 64)
-		if err != nil || at >= begin && out < before && !late {
+		if err != nil || (at >= begin && out < before && !late) {
 			t.Errorf("%s is for %d (%v), the one before it for %d", m.Body, out, err, before)
 		}
 		if at >= begin {

@@ -240,7 +240,7 @@ func (r *recovery) placeUnit(pos int64, u unit) error {
 	pending := t.checkpoint.LastReadTimeMs
 	due := u.due()
 	at := w.occupant(due, pending)
-	if at != due && at > t.writeTime || at >= t.writeTime+w.slots/2*w.precision {
+	if (at != due && at > t.writeTime) || at >= t.writeTime+w.slots/2*w.precision {
 		at = w.occupant(t.writeTime, pending)
 	}
 	if at != due {
@@ -278,7 +278,7 @@ func (t *Timer) setOffset(r *recovery) {
 	next = min(next, t.checkpoint.MasterTimerQueueOffset)
 	lowest := t.opt.Store.MinOffset(Topic, 0)
 	highest := t.opt.Store.MaxOffset(Topic, 0)
-	if next < lowest && !r.damaged || next > highest {
+	if (next < lowest && !r.damaged) || next > highest {
 		t.log.Warn("the timer's saved offset is outside its topic", "saved", next, "min", lowest, "max", highest)
 	}
 	t.next = max(lowest, min(next, highest))
@@ -369,7 +369,7 @@ func (t *Timer) readMessage(phys int64, size int32, m *protocol.Message) error {
 		return errMessageGone
 	case err != nil:
 		return fmt.Errorf("read the message at %d: %w", phys, err)
-	case m.Topic != Topic || m.StoreSize != size && m.StoreSize != 0:
+	case m.Topic != Topic || (m.StoreSize != size && m.StoreSize != 0):
 		return fmt.Errorf("%w: at %d is a message of %s", errMessageGone, phys, m.Topic)
 	}
 	return nil

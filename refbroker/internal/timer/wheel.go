@@ -90,7 +90,7 @@ func (w *wheel) load(from, now int64) (damaged int, _ error) {
 			}
 			n := w.clearInvalid(b[:chunkSize], int64(i)*chunkSlots, now)
 			damaged += n
-			if latest := w.latest(b[:chunkSize]); n > 0 || latest > 0 && latest >= from {
+			if latest := w.latest(b[:chunkSize]); n > 0 || (latest > 0 && latest >= from) {
 				w.chunks[i] = &chunk{b: [chunkSize]byte(b), dirty: n > 0}
 			}
 		}

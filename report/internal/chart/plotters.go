@@ -162,7 +162,7 @@ func (c *Chart) placeEvery(nth int, bands []Band, data draw.Canvas) (labelStrip,
 	for i := 0; i < len(bands); i += nth {
 		from := max(bands[i].From, span.Min)
 		to := min(bands[i].To, span.Max)
-		if to < from || to == from && bands[i].To > bands[i].From {
+		if to < from || (to == from && bands[i].To > bands[i].From) {
 			continue
 		}
 		mid := data.Min.X + data.Size().X*vg.Length(span.Normalize(span.Min, span.Max, (from+to)/2))

@@ -141,7 +141,7 @@ func (s Scale) withLogTicks(wide bool, name func(float64) string) Scale {
 	for decade := decadeOf(s.Min); decade <= s.Max; decade *= 10 {
 		for m := 1.0; m < 10; m++ {
 			t := plot.Tick{Value: decade * m}
-			if m == 1 || !wide && (m == 2 || m == 5) {
+			if m == 1 || (!wide && (m == 2 || m == 5)) {
 				t.Label = name(t.Value)
 			}
 			if t.Value >= s.Min*0.999 && t.Value <= s.Max*1.001 {

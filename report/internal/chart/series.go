@@ -268,7 +268,7 @@ func (h *Hover) add(l Series, place func(float64) int, at, name func(float64) st
 
 func (h *Hover) nearest(x int) int {
 	i, _ := slices.BinarySearch(h.X, x)
-	if i == len(h.X) || i > 0 && x-h.X[i-1] < h.X[i]-x {
+	if i == len(h.X) || (i > 0 && x-h.X[i-1] < h.X[i]-x) {
 		i--
 	}
 	return i

@@ -76,7 +76,7 @@ func BusiestPhase(run *results.Run) (results.Phase, *results.Operation) {
 			continue
 		}
 		better := OfferedRate(p, o) > 0 && (op == nil || OfferedRate(p, o) > OfferedRate(best, op))
-		if op == nil || best.Warmup && !p.Warmup || better && best.Warmup == p.Warmup {
+		if op == nil || (best.Warmup && !p.Warmup) || (better && best.Warmup == p.Warmup) {
 			best, op = p, o
 		}
 	}

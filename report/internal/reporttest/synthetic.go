@@ -269,7 +269,7 @@ func (k *specWriter) intervals(at int, hs map[string]*hdrhistogram.Histogram) er
 			k.sums[name] = results.NewHistogram()
 		}
 		k.sums[name].Merge(hs[name])
-		if hs[name].TotalCount() == 0 || name == results.LogReceive && len(k.Groups) == 0 {
+		if hs[name].TotalCount() == 0 || (name == results.LogReceive && len(k.Groups) == 0) {
 			continue
 		}
 		if err := k.w.Interval(name, from, from.Add(time.Second), hs[name]); err != nil {

@@ -76,7 +76,7 @@ func (r *logReader) read(g *Timeline, name string, edges []float64) {
 		}
 		return r.decoder.Add(encoded, &r.last, &r.total)
 	})
-	if errors.Is(r.err, errBeyond) || errors.Is(r.err, results.ErrTorn) && g.Run.Finished.IsZero() {
+	if errors.Is(r.err, errBeyond) || (errors.Is(r.err, results.ErrTorn) && g.Run.Finished.IsZero()) {
 		r.err = nil
 	}
 }

@@ -28,7 +28,7 @@ func TestReceiptsWantEachMessageOnce(t *testing.T) {
 			}
 			r.wait(t.Context())
 			r.fail(c.afterLast)
-			if _, err := r.status(); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			if _, err := r.status(); (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 				t.Errorf("%s: error %v, want %q", c.name, err, c.want)
 			}
 		})

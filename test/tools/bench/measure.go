@@ -110,7 +110,7 @@ func (t *target) awaitIdle(ctx context.Context, atLeast time.Duration) (used, po
 		}
 		used, err = t.cpuTime()
 		quietest = min(quietest, used-before)
-		if waited >= atLeast && used-before <= idle || waited >= idleTimeout {
+		if (waited >= atLeast && used-before <= idle) || waited >= idleTimeout {
 			return used, quietest * (waited / idleInterval), err
 		}
 	}

@@ -105,7 +105,7 @@ type lead struct {
 func (r result) leadOver(target string) lead {
 	base := r.values(target)
 	other := r.values(goName)
-	if len(base) == 0 || len(other) == 0 || r.row.ownHeap && strings.HasPrefix(target, javaPrefix) {
+	if len(base) == 0 || len(other) == 0 || (r.row.ownHeap && strings.HasPrefix(target, javaPrefix)) {
 		return lead{}
 	}
 	if r.unit().lower {

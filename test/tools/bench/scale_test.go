@@ -39,7 +39,7 @@ func TestSearchHeap(t *testing.T) {
 			tried = append(tried, heap)
 			return heap >= needed, nil
 		})
-		if got != want || err != nil || len(tried) != 3 || want > minHeap && !slices.Contains(tried, want/2) {
+		if got != want || err != nil || len(tried) != 3 || (want > minHeap && !slices.Contains(tried, want/2)) {
 			t.Errorf("%d MiB are needed: got %d, %v after trying %v; want %d", needed, got, err, tried, want)
 		}
 	}

@@ -64,8 +64,8 @@ func (e accessError) Is(target error) bool {
 	if e.Code != protocol.RespNoPermission && e.Code != protocol.RespSystemError {
 		return false
 	}
-	return target == driver.ErrUnauthenticated && unauthenticatedRemark.MatchString(e.Remark) ||
-		target == driver.ErrForbidden && forbiddenRemark.MatchString(e.Remark)
+	return (target == driver.ErrUnauthenticated && unauthenticatedRemark.MatchString(e.Remark)) ||
+		(target == driver.ErrForbidden && forbiddenRemark.MatchString(e.Remark))
 }
 
 // Invoke sends one request on a connection of its own, so it is meant for occasional requests. It

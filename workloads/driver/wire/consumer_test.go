@@ -223,7 +223,7 @@ func TestFailedMessagesAreRetried(t *testing.T) {
 	fill(f, 100, "")
 	waitFor(t, "all received", func() bool { return b.member("one") == 100 })
 	// A request that times out on a stalled machine is repeated.
-	if n := f.count(protocol.CodeConsumerSendMsgBack); n < 10 || (n > 10 || b.total() > 100) && time.Since(begun) < requestTimeout {
+	if n := f.count(protocol.CodeConsumerSendMsgBack); n < 10 || ((n > 10 || b.total() > 100) && time.Since(begun) < requestTimeout) {
 		t.Errorf("%d sent back, want 10", n)
 	}
 	closeWithin(t, c)

@@ -67,7 +67,7 @@ func (a Access) Identify(ctx context.Context, addr string, preferGRPC bool) (_ S
 			if err == nil {
 				return service, access.TLS != nil, nil
 			}
-			if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" || isUntrusted(err) || ctx.Err() != nil {
+			if op, ok := errors.AsType[*net.OpError](err); (ok && op.Op == "dial") || isUntrusted(err) || ctx.Err() != nil {
 				return "", false, err
 			}
 		}

@@ -111,7 +111,7 @@ func (b *pullBatch) end(i int, failed error) {
 	if declined {
 		p.halt() // the message stays in the window, so no commit passes it
 	}
-	done := failed == nil || !declined && p.c.strategy.onFailure(p, &b.msgs[i])
+	done := failed == nil || (!declined && p.c.strategy.onFailure(p, &b.msgs[i]))
 	if !done && !declined && !p.c.strategy.sequential {
 		b.msgs[i].ReconsumeTimes++
 		time.AfterFunc(localRetryDelay, func() { p.dispatch(b, i) })

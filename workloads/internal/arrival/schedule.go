@@ -277,7 +277,7 @@ func (s *Schedule) nextOfAll() (a Arrival, ok bool) {
 			s.sum += float64(s.batch)
 			return s.newArrival(p.start + max(0, p.trace[i])), true
 		}
-		if s.sum < p.total-roundingSlack || p.poisson && s.sum < p.total {
+		if s.sum < p.total-roundingSlack || (p.poisson && s.sum < p.total) {
 			at := s.currentTime(p)
 			if p.poisson {
 				s.sum += s.drawGap()

@@ -209,7 +209,7 @@ func TestScheduleProperties(t *testing.T) {
 			count := 0
 			for ; i < len(all) && all[i].Phase == n; i++ {
 				a := all[i]
-				if a.At < start || a.At >= start+p.Duration || i > 0 && a.At < all[i-1].At || a.Index != int64(i) {
+				if a.At < start || a.At >= start+p.Duration || (i > 0 && a.At < all[i-1].At) || a.Index != int64(i) {
 					t.Fatalf("arrival %d is %+v in phase %d, which begins at %s and takes %s", i, a, n, start, p.Duration)
 				}
 				count++

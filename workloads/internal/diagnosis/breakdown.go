@@ -32,7 +32,7 @@ type sendPath struct {
 func (p *phaseEvidence) sendPaths() (all []*sendPath) {
 	for _, o := range p.Brokers {
 		// Unattributed sends without any success were dropped, or had no route.
-		if o.Name == results.OpSend && (o.Latency.Count > 0 || o.Count == 0 && o.Broker != results.Unattributed) {
+		if o.Name == results.OpSend && (o.Latency.Count > 0 || (o.Count == 0 && o.Broker != results.Unattributed)) {
 			all = append(all, p.newSendPath(o))
 		}
 	}
@@ -99,13 +99,13 @@ func (s *sendPath) measureLink() float64 {
 
 // mayWaitForSlave reports whether an acknowledgement may have waited for replication.
 func (s *sendPath) mayWaitForSlave() bool {
-	return !s.phase.run.reachesBrokers || len(s.slaves) > 0 && s.settings.mayReplicateSynchronously()
+	return !s.phase.run.reachesBrokers || (len(s.slaves) > 0 && s.settings.mayReplicateSynchronously())
 }
 
 func (s *sendPath) breakdown() results.Breakdown {
 	var anywhere []results.Stage // these stages may have a share in the time on either side of the store timestamp
 	after := []results.Stage{results.StageStore}
-	if s.phase.pacerLateness() >= minDelay || s.phase.isMachineBusy() && s.inside >= minDivisible { // such a generator also reads responses late
+	if s.phase.pacerLateness() >= minDelay || (s.phase.isMachineBusy() && s.inside >= minDivisible) { // such a generator also reads responses late
 		anywhere = append(anywhere, results.StageGenerator)
 	}
 	if s.network == 0 || s.isLossy() {

@@ -76,8 +76,8 @@ func (b *brokerReview) compare(delayOf func(*sendPath) float64) (text i18n.Messa
 
 func (s *sendPath) isLossy() bool {
 	c := s.link
-	return c.Retransmitted >= minLost && ratio(c.Retransmitted, c.Sent) >= minLossShare ||
-		c.OutOfOrder >= minLost && ratio(c.OutOfOrder, c.Received) >= minLossShare && s.inside >= minDelay
+	return (c.Retransmitted >= minLost && ratio(c.Retransmitted, c.Sent) >= minLossShare) ||
+		(c.OutOfOrder >= minLost && ratio(c.OutOfOrder, c.Received) >= minLossShare && s.inside >= minDelay)
 }
 
 func (b *brokerReview) checkNetwork() {
@@ -182,14 +182,14 @@ func (b *brokerReview) checkAfterStore() {
 	case b.failsWith("SLAVE_NOT_AVAILABLE") || b.isRejectedWith("in-sync replicas not enough"):
 		b.report(0, results.CauseSlaveDown, i18n.Sprintf("it has no slave in sync"), b.settings.cite("brokerRole", "inSyncReplicas"),
 			i18n.Sprintf("check its slaves with mqadmin haStatus"))
-	case slave && !disk || b.failsWith("FLUSH_SLAVE_TIMEOUT"):
+	case (slave && !disk) || b.failsWith("FLUSH_SLAVE_TIMEOUT"):
 		b.report(b.storeTime(), results.CauseReplication, i18n.Sprintf("replication to its slave is slow"),
 			i18n.Sprintf("a stored message waits %s for the slave", delay).And(network).And(b.settings.cite("brokerRole", "inSyncReplicas")),
 			i18n.Sprintf("check the link between master and slave; a compare with brokerRole=ASYNC_MASTER would confirm it"))
 		if len(b.slaves) == 1 {
 			b.found[len(b.found)-1].Part = b.slaves[0].Name
 		}
-	case disk && !slave || b.failsWith("FLUSH_DISK_TIMEOUT"):
+	case (disk && !slave) || b.failsWith("FLUSH_DISK_TIMEOUT"):
 		b.report(b.storeTime(), results.CauseDisk, i18n.Sprintf("its disk is slow"),
 			i18n.Sprintf("flushing takes %s per send", delay).And(network).And(b.settings.cite("flushDiskType")),
 			i18n.Sprintf("check the disk with iostat -x; a compare with flushDiskType=ASYNC_FLUSH would confirm it"))
@@ -206,7 +206,7 @@ func (b *brokerReview) checkBeforeStore() {
 	stats := b.master.stats
 	switch {
 	case b.explained > 0 && !notable:
-	case b.isRejectedWith("[PC") || notable && millisecond*stats[results.StatPageCacheLock].value() >= b.queueTime()/2:
+	case b.isRejectedWith("[PC") || (notable && millisecond*stats[results.StatPageCacheLock].value() >= b.queueTime()/2):
 		b.report(b.queueTime(), results.CauseDisk, i18n.Sprintf("appends to its page cache stall"),
 			i18n.Sprintf("sends wait %s before they are stored", delay),
 			i18n.Sprintf("check the disk with iostat -x, and the free memory; transientStorePoolEnable=true may help"))
@@ -226,7 +226,7 @@ func (b *brokerReview) checkRest() {
 	switch run := b.phase.run; {
 	case b.inside < minCommonDelay || slices.ContainsFunc(b.found, isInside):
 	case run.isProxied() && run.hasStats && !b.settings.mayFlushSynchronously() && !b.mayWaitForSlave() &&
-		(notable && b.phase.areMastersPrompt() || b.hasFixedDelay()):
+		((notable && b.phase.areMastersPrompt()) || b.hasFixedDelay()):
 		b.add(b.inside, proxyFinding(strings.Join(run.Profile.Endpoints, ", "),
 			i18n.Sprintf("sends take %s, although the brokers respond at once and wait for neither disk nor slave", delay)))
 	case notable:

@@ -51,7 +51,7 @@ func (p *phaseEvidence) joinCommon(all []candidate, paths []*sendPath) []candida
 		}
 		c.impact = impact[c.Cause]
 		switch {
-		case p.isMachineBusy() && (c.Cause == results.CauseUnexplained || c.Cause == results.CauseBrokerCPU && p.sharesMachine()):
+		case p.isMachineBusy() && (c.Cause == results.CauseUnexplained || (c.Cause == results.CauseBrokerCPU && p.sharesMachine())):
 			c.Finding = p.busyMachineFinding()
 		case c.Cause == results.CauseProxy:
 		case c.Where == results.Unattributed:
@@ -115,7 +115,7 @@ func (p *phaseEvidence) silentNodeFindings(paths []*sendPath) (all []candidate) 
 	for _, name := range sortedKeys(p.nodes) {
 		n := p.nodes[name]
 		// The brokers behind a proxy are often out of the clients' reach.
-		if !n.isSilent() || n.Role == results.RoleNameServer || n.Broker != "" && p.run.isProxied() && !p.run.reachesBrokers {
+		if !n.isSilent() || n.Role == results.RoleNameServer || (n.Broker != "" && p.run.isProxied() && !p.run.reachesBrokers) {
 			continue
 		}
 		c := candidate{Finding: newFinding(results.CauseNoResponse, name, i18n.Sprintf("it did not respond"),

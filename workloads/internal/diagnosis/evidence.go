@@ -85,7 +85,7 @@ func (r *runEvidence) add(s *results.Samples, phases map[string]*phaseEvidence) 
 		r.topology = s.Topology
 	}
 	for _, n := range s.Nodes {
-		r.reachesBrokers = r.reachesBrokers || n.Broker != "" && n.RoundTrips != nil
+		r.reachesBrokers = r.reachesBrokers || (n.Broker != "" && n.RoundTrips != nil)
 		r.hasStats = r.hasStats || n.Stats != nil
 	}
 	for _, d := range s.Deliveries {

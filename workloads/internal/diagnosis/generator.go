@@ -79,7 +79,7 @@ func (p *phaseEvidence) sharesMachine() bool {
 // the same machine.
 func (p *phaseEvidence) isMachineBusy() bool {
 	g := &p.run.Generator
-	return g.MachineCPU >= busyShare || g.MaxProcs > 0 && p.generatorCPU.value() >= busyShare*float64(g.MaxProcs)
+	return g.MachineCPU >= busyShare || (g.MaxProcs > 0 && p.generatorCPU.value() >= busyShare*float64(g.MaxProcs))
 }
 
 // fillsMachine reports whether the machine was busy, and more with the generators than with a target on it.
@@ -88,7 +88,7 @@ func (p *phaseEvidence) fillsMachine() bool {
 	for _, n := range p.run.Nodes {
 		excess -= n.CPUSeconds
 	}
-	return p.isMachineBusy() && (!p.sharesMachine() || excess > 0 && p.run.Profile.Kind != "external")
+	return p.isMachineBusy() && (!p.sharesMachine() || (excess > 0 && p.run.Profile.Kind != "external"))
 }
 
 func (p *phaseEvidence) busyMachineFinding() results.Finding {

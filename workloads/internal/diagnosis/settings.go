@@ -31,8 +31,8 @@ func (s settings) mayFlushSynchronously() bool { return s["flushDiskType"] != "A
 // mayReplicateSynchronously knows that from version 5 on, a SYNC_MASTER waits only if inSyncReplicas is above 1.
 func (s settings) mayReplicateSynchronously() bool {
 	controlled := s["enableControllerMode"] == "true"
-	return s["enableDLegerCommitLog"] == "true" || controlled && s["allAckInSyncStateSet"] != "false" ||
-		(controlled || s["brokerRole"] != "ASYNC_MASTER") && s["inSyncReplicas"] != "1"
+	return s["enableDLegerCommitLog"] == "true" || (controlled && s["allAckInSyncStateSet"] != "false") ||
+		((controlled || s["brokerRole"] != "ASYNC_MASTER") && s["inSyncReplicas"] != "1")
 }
 
 // cite returns "key=value" for those of the keys that are known.

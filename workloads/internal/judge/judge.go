@@ -199,7 +199,7 @@ func (c *Case) value(t workloads.Threshold) (v float64, text i18n.Message, ok bo
 // had nothing to drain, so they meet any rate, unless the run had no delivery at all.
 func (c *Case) backlogValue(t workloads.Threshold) (v float64, ok bool) {
 	i := slices.IndexFunc(c.Run.Phases, func(p results.Phase) bool { return p.Name == t.Phase })
-	if i < 0 || c.Run.Phases[i].CatchUp == nil && c.Run.Ledger.Received == 0 {
+	if i < 0 || (c.Run.Phases[i].CatchUp == nil && c.Run.Ledger.Received == 0) {
 		return 0, false
 	}
 	switch p := &c.Run.Phases[i]; {

@@ -166,7 +166,7 @@ func (s *sender) countGaps(consumedAll bool) (missing int64) {
 func (v *subscriber) countGaps() {
 	c := &v.consumption
 	c.gaps = -1
-	if c.unproven || c.identified == 0 || v.hasFilter() || v.filterUnknown || v.member == popMember && !v.consumedAll {
+	if c.unproven || c.identified == 0 || v.hasFilter() || v.filterUnknown || (v.member == popMember && !v.consumedAll) {
 		return
 	}
 	c.gaps = 0

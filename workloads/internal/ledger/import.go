@@ -239,7 +239,7 @@ func (w *worker) importSends(generator, stripe int, all []sendEntry) {
 	for i := range all {
 		e := &all[i]
 		if uint(e.producer) >= uint(len(w.accounts)) || stripeOf(e.producer) != stripe || e.count > maxEntryCount ||
-			e.at != noLocation && !g.translate(&e.at) || e.kind == kindFiltered && w.subscriptionOf(int(e.producer), int(e.subscriber)) == nil {
+			(e.at != noLocation && !g.translate(&e.at)) || (e.kind == kindFiltered && w.subscriptionOf(int(e.producer), int(e.subscriber)) == nil) {
 			w.invalidEntry.Store(true)
 			continue
 		}
@@ -257,7 +257,7 @@ func (w *worker) collectReceipts(generator, stripe int, all []receipt) {
 	for i := range all {
 		e := &all[i]
 		if stripeOf(e.producer) != stripe || uint(e.subscriber) >= uint(len(w.subscribers)) ||
-			e.flags != handlerFailed && !g.translate(&e.place) {
+			(e.flags != handlerFailed && !g.translate(&e.place)) {
 			w.invalidEntry.Store(true)
 			continue
 		}

@@ -151,7 +151,7 @@ func (f *shardedRun) each(do func(l *direct)) {
 func (f *shardedRun) both(shard int, do func(l *direct)) {
 	do(f.generators[shard%shardCount])
 	do(f.all)
-	if i := f.rnd.IntN(100); i < shardCount-1 || i == shardCount-1 && f.rnd.IntN(20) == 0 {
+	if i := f.rnd.IntN(100); i < shardCount-1 || (i == shardCount-1 && f.rnd.IntN(20) == 0) {
 		f.sync(i, false)
 		f.coordinator.Tick(f.now)
 	}

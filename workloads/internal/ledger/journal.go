@@ -142,7 +142,7 @@ func (j *Journal) RecordResult(m *driver.Message, r *driver.Result, heldUntil in
 	s.results = append(s.results, e)
 	for _, v := range j.producers[m.Producer].subscribers {
 		for i := range m.Messages() {
-			if v.hasFilter() && s.takeExclusion(v, m, i) || e.kind != kindAcked || v.filterUnknown {
+			if (v.hasFilter() && s.takeExclusion(v, m, i)) || e.kind != kindAcked || v.filterUnknown {
 				continue
 			}
 			expected++
@@ -221,7 +221,7 @@ var noIdentity = payload.Identity{Producer: -1, Sequence: -1}
 
 func (j *Journal) addDelivery(v *subscriber, r *driver.Received, id *payload.Identity, flags receiptFlags, at int64) {
 	flags |= fetchKnown.when(r.Fetch.Known) | fromRetryTopic.when(r.Retry) | reattempted.when(r.Attempt > 0)
-	if f := &r.Fetch; f.Known && (f.Gap > 0 && v.contiguous || r.Offset <= f.Previous) {
+	if f := &r.Fetch; f.Known && ((f.Gap > 0 && v.contiguous) || r.Offset <= f.Previous) {
 		flags |= fetchIrregular | fetchMoved.when(f.Moved)
 	}
 	due := id.Intended

@@ -411,7 +411,7 @@ func TestFindsPlantedAnomalies(t *testing.T) {
 	spoilt[80] ^= 1
 	for i, b := range [][]byte{body(2), body(1), body(1), body(5), spoilt, make([]byte, 100)} { // 0 is lost, 6 did not arrive
 		id, d := l.RecordDelivery(0, &driver.Received{Topic: "orders", Broker: "b", Offset: int64(i), Body: b})
-		if first, want := d == First, i != 2 && i != 5; first != want || first && id.Producer != 1 {
+		if first, want := d == First, i != 2 && i != 5; first != want || (first && id.Producer != 1) {
 			t.Errorf("reading %d: first %v of %+v", i, first, id)
 		}
 	}

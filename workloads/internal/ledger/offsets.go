@@ -278,7 +278,7 @@ func (l *Ledger) checkRepeat(v *subscription, seq int64, at location, before boo
 
 // inOrder is the fast path of checkFetch: it reports whether e needs no further check.
 func (q *queueState) inOrder(e *receipt) bool {
-	return !e.flags.has(fetchKnown) || e.flags.has(isRetry) || q.fetchOrderKnown && !e.flags.has(fetchIrregular)
+	return !e.flags.has(fetchKnown) || e.flags.has(isRetry) || (q.fetchOrderKnown && !e.flags.has(fetchIrregular))
 }
 
 // checkFetch checks the order in which a member fetched e. duplicate says that the offset of e was delivered before, and
@@ -293,7 +293,7 @@ func (l *Ledger) checkFetch(q *queueState, e *receipt, duplicate bool) {
 	}
 	// Every event of the group opens a window, so a queue with a window has seen an event that may explain the backward
 	// step.
-	if e.place.Offset > e.previous || e.flags.has(fetchMoved) && len(q.windows) > 0 && !duplicate {
+	if e.place.Offset > e.previous || (e.flags.has(fetchMoved) && len(q.windows) > 0 && !duplicate) {
 		return
 	}
 	q.backwardSteps++
@@ -311,7 +311,7 @@ func (l *Ledger) NeedsOffsetRanges(group int) (needs bool) {
 		if !v.contiguous || q.retry {
 			return
 		}
-		needs = needs || q.fetchGaps.Len() > 0 || q.received.Len() > 0 && q.received.Len() <= q.highest-q.lowest()
+		needs = needs || q.fetchGaps.Len() > 0 || (q.received.Len() > 0 && q.received.Len() <= q.highest-q.lowest())
 	})
 	return needs
 }

@@ -142,7 +142,7 @@ func (l *Ledger) explainRepeat(v *subscription, q *queueState, e *receipt, befor
 		v.retried++
 		return true
 	}
-	revived := e.place.Offset < 0 || retry && v.subscriber.invisibleTime > 0
+	revived := e.place.Offset < 0 || (retry && v.subscriber.invisibleTime > 0)
 	if revived && q != nil && v.allowRevive(seq, l.now) {
 		q.redelivered++
 		return true

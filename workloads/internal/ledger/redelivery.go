@@ -307,7 +307,7 @@ func (l *Ledger) BeginRewind(group int, now time.Time) {
 	l.forEachQueue(group, func(v *subscriber, q *queueState) {
 		q.openRewindWindow(v.event, until)
 		n := len(q.rewinds)
-		if q.retry || n > 0 && q.rewinds[n-1].event == v.event {
+		if q.retry || (n > 0 && q.rewinds[n-1].event == v.event) {
 			return // not rewound, or first read during the rewind
 		}
 		if n == maxRewinds {

@@ -99,7 +99,7 @@ func (s *SequenceSet) Has(i int64) bool {
 	if c := &s.cache[page&7]; c.bits != nil && c.page == page {
 		return c.bits.words[i&(pageSize-1)>>6]&(1<<(i&63)) != 0
 	}
-	return s.full.from <= page && page < s.full.to || s.hasSlow(page, uint16(i&(pageSize-1)))
+	return (s.full.from <= page && page < s.full.to) || s.hasSlow(page, uint16(i&(pageSize-1)))
 }
 
 func (s *SequenceSet) hasSlow(page int64, i uint16) bool {
@@ -176,7 +176,7 @@ func (s *SequenceSet) addSlow(page int64, i uint16) bool {
 // insert adds an empty page at index j: a bitmap next to dense pages, and a list among sparse pages.
 func (s *SequenceSet) insert(j int, page int64) {
 	p := piece{from: page, to: page + 1, kind: isFew}
-	if page == 0 || j > 0 && s.pieces[j-1].kind != isFew {
+	if page == 0 || (j > 0 && s.pieces[j-1].kind != isFew) {
 		p.kind, p.bits = isBitmap, s.newBitmap()
 		p.bits.touched = true
 	}

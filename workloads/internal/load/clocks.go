@@ -94,7 +94,7 @@ func (co *coordinator) compareClocks(ctx context.Context) (c targetClock) {
 func (co *coordinator) unknownTiming() results.UnknownTiming {
 	levels := co.plan.Uses(workloads.DelayLevels)
 	_, hasLevels := co.cfg.Broker["messageDelayLevel"]
-	sendsTimes := co.plan.Uses(workloads.Timers) || levels && (co.layout.AlwaysPops || !hasLevels)
+	sendsTimes := co.plan.Uses(workloads.Timers) || (levels && (co.layout.AlwaysPops || !hasLevels))
 	return results.UnknownTiming{
 		DelayLevels: levels && co.layout.IsUnknown("messageDelayLevel"),
 		Clock:       sendsTimes && co.cfg.External && !co.targetClock.known,

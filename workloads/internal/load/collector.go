@@ -258,7 +258,7 @@ func (c *collector) endInterval(last bool) (results.Snapshot, judge.Interval) {
 // ledgerSaveFactor.
 func (c *collector) updateInterim() {
 	began := c.clock.Timestamp()
-	if !c.judge.NeedsLedger() || began.Before(c.nextInterim) || !c.lastInterim.IsZero() && !c.ledger.RecordedUntil(c.lastInterim) {
+	if !c.judge.NeedsLedger() || began.Before(c.nextInterim) || (!c.lastInterim.IsZero() && !c.ledger.RecordedUntil(c.lastInterim)) {
 		return
 	}
 	l, err := c.ledger.Interim()

@@ -234,7 +234,7 @@ func (co *coordinator) expectRedeliveryOnFailover(ctx context.Context, watch *fa
 		}
 		stalled := co.clientsStalled(watch)
 		published := watch.MasterPublished()
-		if wasStalled && !stalled || published && !wasPublished {
+		if (wasStalled && !stalled) || (published && !wasPublished) {
 			co.expectRedelivery(ledger.MaxEvents / 4)
 		}
 		wasStalled = stalled

@@ -65,7 +65,7 @@ func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
 		case d.Scope == results.OfPhase:
 			all = append(all, p.Name+".")
 		default:
-			if len(p.Arrivals) > 0 || !p.Drain && d.Has(results.Volume) { // sends of earlier phases may complete in this phase
+			if len(p.Arrivals) > 0 || (!p.Drain && d.Has(results.Volume)) { // sends of earlier phases may complete in this phase
 				add(p.Name, results.OpSend, producers)
 			}
 			add(p.Name, results.OpReply, producers)

@@ -122,7 +122,7 @@ func (co *coordinator) isExactRewind(ctx context.Context, topic string, q driver
 	}
 	if offset > p.Min {
 		earlier, found, err := co.admin.rewinder.Stored(ctx, topic, q, offset-1)
-		if err != nil || found && !earlier.Before(to.At.Truncate(time.Millisecond)) {
+		if err != nil || (found && !earlier.Before(to.At.Truncate(time.Millisecond))) {
 			return false, err
 		}
 	}

@@ -313,7 +313,7 @@ func (co *coordinator) skipToEnd(ctx context.Context) error {
 		// A proxy starts a new group at the end offset at the time of the group's first pop, which would skip what was
 		// sent before members joined.
 		late := co.layout.AlwaysPops && co.layout.MembersAtStart(g.spec) == 0 && slices.Contains(co.created.groups, g.name())
-		if !g.spec.FromLast && !late || g.spec.Broadcast {
+		if (!g.spec.FromLast && !late) || g.spec.Broadcast {
 			continue
 		}
 		if _, err := co.resetOffsets(ctx, g, driver.Place{Offset: -1}, false); err != nil {

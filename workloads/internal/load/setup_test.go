@@ -142,7 +142,7 @@ func TestReachingTheTarget(t *testing.T) {
 				tg.unreachable = c.err
 				begin := time.Now()
 				_, err := Run(context.Background(), configOf(tg, simplePlan(10, time.Second)))
-				if (err == nil) != (c.failure == "") || err != nil && err.Error() != c.failure {
+				if (err == nil) != (c.failure == "") || (err != nil && err.Error() != c.failure) {
 					t.Errorf("error %v, want %q", err, c.failure)
 				}
 				if took := time.Since(begin); took > c.within {
@@ -202,7 +202,7 @@ func TestSetupAwaitsReplicas(t *testing.T) {
 				if took := time.Since(begin); took < tt.want || took > tt.want+time.Second {
 					t.Errorf("the setup took %s, want %s", took, tt.want)
 				}
-				if (err != nil) != (tt.wantErr != "") || err != nil && !strings.Contains(err.Error(), tt.wantErr) {
+				if (err != nil) != (tt.wantErr != "") || (err != nil && !strings.Contains(err.Error(), tt.wantErr)) {
 					t.Errorf("error %v, want %q", err, tt.wantErr)
 				}
 				if slices.Index(fake.calls, "create topic "+probeTopic) < slices.Index(fake.calls, "create group billing") {

@@ -260,7 +260,7 @@ phases: {first: {messages: 211, arrivals: {a: %s, b: %s}}, next: {messages: 21, 
 		for _, generators := range []int{0, 3} {
 			r := (&testFleet{size: generators}).run(t, configOf(newTarget(), parsePlan(t, text)), nil)
 			a, b := r.Phases[0], r.Phases[1]
-			if c.millis != 0 && a.EndMillis != c.millis || a.EndMillis > 3000 || b.StartMillis != a.EndMillis ||
+			if (c.millis != 0 && a.EndMillis != c.millis) || a.EndMillis > 3000 || b.StartMillis != a.EndMillis ||
 				b.EndMillis-b.StartMillis != 210 || r.Verdict.Status != results.Valid {
 				t.Errorf("%s: phases end at %d and %d ms, %+v", name, a.EndMillis, b.EndMillis, r.Verdict)
 			}

@@ -61,7 +61,7 @@ func TestFlow(t *testing.T) {
 			t.Fatalf("message %d has tag %s", i, m.Tag)
 		}
 		was, known := next[m.Key]
-		if known && (was != step || i-at[m.Key] != 5*4+1) || !known && step > 0 && i >= 3*20+4 {
+		if (known && (was != step || i-at[m.Key] != 5*4+1)) || (!known && step > 0 && i >= 3*20+4) {
 			t.Fatalf("message %d is step %d of %s, whose next was %d; %d messages after the last", i, step, m.Key, was, i-at[m.Key])
 		}
 		key := strings.Clone(m.Key)

@@ -307,7 +307,7 @@ func (g *Generator) drawTransaction(s *random.Stream) (action, check driver.TxAc
 // ShouldFail reports whether a consumer group fails on a message that was delivered attempt
 // times before. Only the message decides that, so all members agree.
 func ShouldFail(f workloads.Fail, seed uint64, group int, id Identity, attempt int) bool {
-	if f.Share <= 0 || f.Attempts >= 0 && attempt >= f.Attempts {
+	if f.Share <= 0 || (f.Attempts >= 0 && attempt >= f.Attempts) {
 		return false
 	}
 	s := random.NewStream(seed, random.PurposeFailing, uint64(group), uint64(id.Producer), uint64(id.Sequence))

@@ -63,7 +63,7 @@ func TestSamplesEveryNode(t *testing.T) {
 	c := startCluster(t, refbroker.Config{Brokers: 2, Slaves: 1, Proxy: true})
 	got := sampleUntil(t, Config{NameServers: []string{"127.0.0.1:1", c.NameServer()}, Proxies: []string{c.Proxy()}, GRPC: true}, 6,
 		func(n results.NodeSample) bool {
-			return n.Broker == "" && n.RoundTrips != nil || len(n.Stats) == len(statNames)
+			return (n.Broker == "" && n.RoundTrips != nil) || len(n.Stats) == len(statNames)
 		})
 	queues := results.QueueCounts{Write: 3, Read: 3}
 	want := results.Topology{Masters: []string{"broker-a", "broker-b"}, Topics: []results.TopicRoute{
@@ -126,7 +126,7 @@ func TestFiftyBrokersOfWhichOneIsFrozen(t *testing.T) {
 		protocol.CodeGetBrokerClusterInfo: &info, protocol.CodeGetRouteInfoByTopic: &protocol.TopicRouteData{},
 	})
 	sampleUntil(t, Config{NameServers: []string{nameServer}}, 50, func(n results.NodeSample) bool {
-		return n.Name == "broker-0" && n.Unanswered > 0 || n.Stats[results.StatUndispatched] == 7
+		return (n.Name == "broker-0" && n.Unanswered > 0) || n.Stats[results.StatUndispatched] == 7
 	})
 }
 

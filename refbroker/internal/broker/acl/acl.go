@@ -171,7 +171,7 @@ func (a *Manager) isFromSuperuser(r *remoting.Request) bool {
 	}
 	name, _ := r.Fields.Get(protocol.FieldAccessKey)
 	by := a.users.Find(name)
-	return name == "" || by != nil && by.IsSuper()
+	return name == "" || (by != nil && by.IsSuper())
 }
 
 // superOnly is the error for an ordinary user who tries to change or delete a superuser.

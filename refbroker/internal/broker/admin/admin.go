@@ -260,9 +260,9 @@ func toolSettings(cfg *config.Config) string {
 func (p *Processor) roleChangeRemark(changes *conf.Properties) string {
 	role, given := changes.Get("brokerRole")
 	id, numbered := changes.Get("brokerId")
-	if given && (!slices.Contains(config.Roles, role) || (role == config.RoleSlave) == p.Role.IsMaster()) ||
-		given && p.Role.ControllerMode() && role != p.Config.Get().BrokerRole ||
-		numbered && id != number(p.Role.BrokerID()) {
+	if (given && (!slices.Contains(config.Roles, role) || (role == config.RoleSlave) == p.Role.IsMaster())) ||
+		(given && p.Role.ControllerMode() && role != p.Config.Get().BrokerRole) ||
+		(numbered && id != number(p.Role.BrokerID())) {
 		return "brokerRole and brokerId do not change at run time: change them in the configuration file and start the broker again, " +
 			"or run it with enableControllerMode and use mqadmin electMaster"
 	}

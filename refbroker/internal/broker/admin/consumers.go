@@ -284,7 +284,7 @@ func (p *Processor) cloneOffset(r *remoting.Request, h *protocol.CloneGroupOffse
 	copied := false
 	for _, name := range topics {
 		source := protocol.TopicGroup{Topic: name, Group: from}
-		if p.Topics.Get(name) == nil || !h.Offline && !p.Clients.MayConsume(source) {
+		if p.Topics.Get(name) == nil || (!h.Offline && !p.Clients.MayConsume(source)) {
 			continue
 		}
 		for queue := range p.Offsets.Committed(source) {

@@ -97,7 +97,7 @@ func (p *Processor) brokerConsumeStats(r *remoting.Request, h *protocol.GetConsu
 		all := []protocol.ConsumeStats{}
 		for _, name := range p.statsTopics(group, "", "") {
 			t := p.Topics.Get(name)
-			if t == nil || h.IsOrder && !t.Order {
+			if t == nil || (h.IsOrder && !t.Order) {
 				continue
 			}
 			stats := protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{}}

@@ -259,7 +259,7 @@ func (p *Processor) EstimateMatches(k protocol.TopicGroup, queue int32, at, end 
 	}
 	cfg := p.Config.Get()
 	s, _, _ := p.Clients.Subscription(k.Group, k.Topic)
-	if !cfg.EstimateAccumulation || s == nil || meta.IsTagType(s.ExpressionType) && s.MatchesAll() {
+	if !cfg.EstimateAccumulation || s == nil || (meta.IsTagType(s.ExpressionType) && s.MatchesAll()) {
 		return end - at
 	}
 	filter := p.Filters.StoreFilter(s, p.Filters.Get(k.Topic, k.Group))

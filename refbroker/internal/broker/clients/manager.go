@@ -119,7 +119,7 @@ func (m *Manager) joinConsumers(
 	keep := data.HeartbeatFingerprint != 0 && data.WithoutSub
 	// A restarted broker does not know the group's subscriptions. If the heartbeat omits them, changed tells the client
 	// to send them again.
-	changed = known && last != data.HeartbeatFingerprint || !known && keep
+	changed = (known && last != data.HeartbeatFingerprint) || (!known && keep)
 	g := m.Groups.GetOrCreate(c.GroupName)
 	if g == nil {
 		return changed, false, m.Groups.LimitError(c.GroupName)

@@ -456,7 +456,7 @@ func (t *Registry) InlineSubscription(k protocol.TopicGroup, expression, kind st
 	if s != nil && s.RawExpression == expression && s.RawType == kind && now.Sub(s.Created) < inlineTTL/2 {
 		return s
 	}
-	if meta.IsTagType(kind) && meta.HasOnlySeparators(expression) || !meta.IsTagType(kind) && expression == "" {
+	if (meta.IsTagType(kind) && meta.HasOnlySeparators(expression)) || (!meta.IsTagType(kind) && expression == "") {
 		return nil
 	}
 	s = meta.ParseSubscription(strings.Clone(k.Topic), strings.Clone(expression), strings.Clone(kind), now)
@@ -527,7 +527,7 @@ func (t *Registry) MayConsume(k protocol.TopicGroup) bool {
 	defer t.mu.RUnlock()
 	g := t.consumers[k.Group]
 	return g == nil || len(g.subscriptions) == 0 || g.subscriptions[k.Topic] != nil || t.inline[k] != nil ||
-		meta.IsRetryTopic(k.Topic) && t.inline[protocol.TopicGroup{Topic: meta.OriginalTopic(k.Topic, k.Group), Group: k.Group}] != nil
+		(meta.IsRetryTopic(k.Topic) && t.inline[protocol.TopicGroup{Topic: meta.OriginalTopic(k.Topic, k.Group), Group: k.Group}] != nil)
 }
 
 // ConsumerConnection describes a consumer group and its members.

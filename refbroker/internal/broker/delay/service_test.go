@@ -291,7 +291,7 @@ func TestRestoreOfForeignRecords(t *testing.T) {
 		{brokertest.Props("REAL_TOPIC", protocol.TopicSchedule, "REAL_QID", "0"), false},
 	} {
 		m := protocol.Message{Topic: protocol.TopicSchedule, Properties: tc.props}
-		if got := restoreTopic(&m); got != tc.ok || got && (m.Topic != "T" || m.QueueID != 3) {
+		if got := restoreTopic(&m); got != tc.ok || (got && (m.Topic != "T" || m.QueueID != 3)) {
 			t.Errorf("%q: %t, %s-%d", tc.props, got, m.Topic, m.QueueID)
 		}
 	}

@@ -128,7 +128,7 @@ func (o *Offsets) Admit(k protocol.TopicGroup, queue int32) error {
 		return nil
 	}
 	for _, queues := range [...]map[int32]int64{o.committed[k], o.pulled[k]} {
-		if _, ok := queues[queue]; ok || queue < 0 && queues != nil {
+		if _, ok := queues[queue]; ok || (queue < 0 && queues != nil) {
 			return nil
 		}
 	}

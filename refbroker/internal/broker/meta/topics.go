@@ -547,7 +547,7 @@ func (t *Topics) SyncFromMaster(f *protocol.TopicConfigTable, known map[string]b
 	t.changing.Lock()
 	defer t.changing.Unlock()
 	t.mu.Lock()
-	if t.version == f.DataVersion && !t.unverified || len(f.TopicConfigTable) == 0 {
+	if (t.version == f.DataVersion && !t.unverified) || len(f.TopicConfigTable) == 0 {
 		t.mu.Unlock()
 		return nil, nil
 	}

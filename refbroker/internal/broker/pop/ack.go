@@ -107,7 +107,7 @@ func (c *ackCall) Finish() {
 		}
 		last = *res
 	}
-	if c.status == store.PutOK && (last.Pending || c.p.Role.ControllerMode() && last.End > 0) {
+	if c.status == store.PutOK && (last.Pending || (c.p.Role.ControllerMode() && last.End > 0)) {
 		c.p.Writer.Bridge().AwaitFlush(last.End, c)
 		return
 	}
@@ -190,7 +190,7 @@ func (c *ackCall) resolveQueue(topic, group string, queue, revive int32) (protoc
 	switch {
 	case t == nil:
 		return protocol.RespTopicNotExist, meta.NoTopicRemark(topic)
-	case queue < 0 || queue >= t.ReadQueueNums && c.p.Store.MaxOffset(t.TopicName, queue) <= 0: // the topic may have shrunk since the pop
+	case queue < 0 || (queue >= t.ReadQueueNums && c.p.Store.MaxOffset(t.TopicName, queue) <= 0): // the topic may have shrunk since the pop
 		return protocol.RespMessageIllegal, meta.IllegalQueueRemark(t, queue, c.r.Conn.Remote())
 	case g == nil:
 		return protocol.RespSubscriptionGroupNotExist, c.p.Groups.MissingRemark(group, meta.NoGroupRemark(group))

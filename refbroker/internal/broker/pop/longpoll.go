@@ -71,7 +71,7 @@ type messageProbe struct {
 }
 
 func (l *messageProbe) hasMessages() bool {
-	if l.queue >= 0 && l.queueHasMessages(QueueKey{l.k, l.queue}) || l.queue < 0 && l.topicHasMessages(l.k.Topic) {
+	if (l.queue >= 0 && l.queueHasMessages(QueueKey{l.k, l.queue})) || (l.queue < 0 && l.topicHasMessages(l.k.Topic)) {
 		return true
 	}
 	return !l.order && slices.ContainsFunc(l.p.Config.Get().RetryTopicVersions(), func(version int32) bool {
@@ -95,7 +95,7 @@ func (l *messageProbe) topicHasMessages(name string) bool {
 func (l *messageProbe) queueHasMessages(k QueueKey) bool {
 	p := l.p
 	at := p.Offsets.Query(k.TopicGroup, k.Queue)
-	if l.order && p.orders.isBlocked(k, l.attempt, at) || p.queues.overThreshold(k, p.Config.Get()) {
+	if (l.order && p.orders.isBlocked(k, l.attempt, at)) || p.queues.overThreshold(k, p.Config.Get()) {
 		return false
 	}
 	if at < 0 {
@@ -295,7 +295,7 @@ func (w *waitTable) arrived(a *store.Arrival) {
 				if f != rejected {
 					filters++
 				}
-				if force || f == nil || filters > maxFiltersPerArrival || f != rejected && x.poller.matches(a) {
+				if force || f == nil || filters > maxFiltersPerArrival || (f != rejected && x.poller.matches(a)) {
 					return true
 				}
 				rejected = f

@@ -265,7 +265,7 @@ func (p *Processor) resolveTarget(
 // subscribe makes a filter of the request's expression.
 func (c *popCall) subscribe() (protocol.ResponseCode, string) {
 	sub := c.p.Clients.InlineSubscription(c.key(), c.h.Expression, c.h.ExpressionType)
-	if sub == nil || !meta.IsTagType(sub.ExpressionType) && sub.InlineFilter == nil {
+	if sub == nil || (!meta.IsTagType(sub.ExpressionType) && sub.InlineFilter == nil) {
 		return protocol.RespSubscriptionParseFailed, "parse the consumer's subscription failed"
 	}
 	c.selected = nil

@@ -119,7 +119,7 @@ func TestPopRejections(t *testing.T) {
 		{"change without a time", protocol.CodeChangeMessageInvisibleTime, ack(), 1},
 		{"batch of nothing", protocol.CodeBatchAckMessage, nil, 208},
 	} {
-		if resp := p.Call(tc.code, tc.f, nil); resp.Status != tc.want || resp.Remark == "" && tc.want != 208 && tc.want != 0 {
+		if resp := p.Call(tc.code, tc.f, nil); resp.Status != tc.want || (resp.Remark == "" && tc.want != 208 && tc.want != 0) {
 			t.Errorf("%s: code %d %q, want %d", tc.name, resp.Status, resp.Remark, tc.want)
 		}
 	}

@@ -37,8 +37,8 @@ func (p *Processor) updateConsumerOffset(r *remoting.Request) {
 		r.Error(protocol.RespTopicNotExist, "Topic "+k.Topic+" not exist!")
 	case err != nil:
 		r.Error(protocol.RespInvalidParameter, err.Error()+", topic is "+k.Topic)
-	case queue < 0 || queue >= max(t.ReadQueueNums, t.WriteQueueNums) && p.Offsets.Query(k, queue) < 0 &&
-		p.Store.MaxOffset(k.Topic, queue) <= 0: // a queue that the topic once had is accepted
+	case queue < 0 || (queue >= max(t.ReadQueueNums, t.WriteQueueNums) && p.Offsets.Query(k, queue) < 0 &&
+		p.Store.MaxOffset(k.Topic, queue) <= 0): // a queue that the topic once had is accepted
 		r.Error(protocol.RespInvalidParameter, meta.IllegalQueueRemark(t, queue, r.Conn.Remote()))
 	case p.Config.Get().UseServerSideResetOffset && p.Offsets.HasReset(k, queue):
 		r.Reply(&protocol.Command{Remark: "Offset has been previously reset"})

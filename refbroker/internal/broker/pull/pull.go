@@ -362,7 +362,7 @@ func (c *pullCall) respond(body *pullBody) {
 // after SYSTEM_BUSY, whereas after PULL_NOT_FOUND they would retry at once.
 func (c *pullCall) hold(stalled bool) {
 	conn := c.r.Conn
-	if !c.r.MayHold() || conn.Unanswered() > CrowdedQueue && c.p.holds.countFor(queueKey{c.key.Topic, c.h.QueueID}) >= FullQueue {
+	if !c.r.MayHold() || (conn.Unanswered() > CrowdedQueue && c.p.holds.countFor(queueKey{c.key.Topic, c.h.QueueID}) >= FullQueue) {
 		c.r.Error(protocol.RespSystemBusy, remarkTooManyPolls)
 		return
 	}

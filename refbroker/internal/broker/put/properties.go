@@ -150,7 +150,7 @@ func (p *Properties) AppendStored(dst []byte, cfg *config.Config) []byte {
 
 // AppendCommon appends the client's properties, and the properties that the broker adds to every message.
 func (p *Properties) AppendCommon(dst []byte, cfg *config.Config) []byte {
-	if p.dirty || p.ForBatch || p.DeadLetter || p.Capped || p.HasTimer && p.DelayLevel > 0 {
+	if p.dirty || p.ForBatch || p.DeadLetter || p.Capped || (p.HasTimer && p.DelayLevel > 0) {
 		protocol.EachProperty(p.Raw, func(name, value string) bool {
 			if p.isStored(name) {
 				dst = protocol.AppendProperty(dst, name, value)

@@ -80,7 +80,7 @@ func (i *Identity) pendingApplication() (int64, string, error) { return i.read(i
 
 func (i *Identity) read(path string, parts int) (id int64, code string, err error) {
 	b, err := vfs.ReadFile(i.fs, path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(b) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(b) == 0) {
 		return 0, "", nil
 	}
 	if err != nil {

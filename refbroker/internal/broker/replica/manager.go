@@ -159,7 +159,7 @@ func (r *replicasManager) callLeader(
 		return nil, errNoController
 	}
 	resp, err := r.Client.Call(ctx, addr, &protocol.Command{Code: code, Header: header, Body: body})
-	if err != nil && !protocol.IsResponseError(err) || protocol.IsResponseError(err, protocol.RespControllerNotLeader) {
+	if (err != nil && !protocol.IsResponseError(err)) || protocol.IsResponseError(err, protocol.RespControllerNotLeader) {
 		r.setLeader("", addr)
 	}
 	if resp != nil && result != nil {
@@ -451,7 +451,7 @@ func (r *replicasManager) changeSyncStateSet(want []int64) error {
 		// the controllers already have the wanted set. If this broker knows a different set, an earlier request has then
 		// succeeded, and its response was lost.
 		if protocol.IsResponseError(err, protocol.RespControllerInvalidReplicas, protocol.RespControllerBrokerNotAlive) ||
-			protocol.IsResponseError(err, protocol.RespControllerAlterSyncStateSetFailed) && slices.Equal(want, known) {
+			(protocol.IsResponseError(err, protocol.RespControllerAlterSyncStateSetFailed) && slices.Equal(want, known)) {
 			err = fmt.Errorf("%w: %w", ha.ErrRejected, err)
 		}
 		return fmt.Errorf("change the SyncStateSet to %v: %w", want, err)

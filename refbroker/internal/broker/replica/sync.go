@@ -255,7 +255,7 @@ func (s *slaveSync) fetchLogEnd(ctx context.Context, addr string) (end int64, is
 	if c := status.HAClientRuntimeInfo; !status.Master && c != nil {
 		end = c.MaxOffset
 	}
-	if end < own || end == 0 && !status.Master {
+	if end < own || (end == 0 && !status.Master) {
 		return 0, false, errors.New("it may have lost its log; its tables are not copied")
 	}
 	return end, status.Master, nil

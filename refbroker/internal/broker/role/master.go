@@ -64,7 +64,7 @@ func (m *MasterInfo) Addrs() (addr, reported string) {
 func (m *MasterInfo) Report(addr, haAddr string, elected bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if addr == "" || elected && addr != m.addr || addr == m.addr && haAddr == m.haAddr {
+	if addr == "" || (elected && addr != m.addr) || (addr == m.addr && haAddr == m.haAddr) {
 		return
 	}
 	m.addr = addr

@@ -136,7 +136,7 @@ func (s *State) EffectiveAcks(acks int) int {
 // MayAck reports whether the broker is still master and the controllers cannot have elected another master. If MayAck is false,
 // stored messages get FLUSH_SLAVE_TIMEOUT, because they may be lost. MayAck is always true without controllers.
 func (s *State) MayAck() bool {
-	return !s.elected || s.lease.Valid() && s.IsMaster()
+	return !s.elected || (s.lease.Valid() && s.IsMaster())
 }
 
 // CanAck reports whether a stored message may be acknowledged, given the status of its replication. After a replication timeout,

@@ -113,7 +113,7 @@ func (c *sendBackCall) run() (res *store.PutResult, code protocol.ResponseCode, 
 	if denied := auth.Error(""); errors.As(err, &denied) {
 		return nil, protocol.RespNoPermission, string(denied)
 	}
-	if errors.Is(err, store.ErrNotFound) || err == nil && c.isForeign(m) {
+	if errors.Is(err, store.ErrNotFound) || (err == nil && c.isForeign(m)) {
 		return nil, protocol.RespSystemError, fmt.Sprintf("look message by offset failed, %d", c.h.Offset)
 	}
 	if err != nil {

@@ -63,7 +63,7 @@ func appendReading(all []reading, r reading, step time.Duration, kept int, grow 
 	if r.at.Sub(all[n-1].at) < step-time.Second { // a second less, because the ticker is not exact
 		return all
 	}
-	if n == kept || n == cap(all) && !grow {
+	if n == kept || (n == cap(all) && !grow) {
 		all = slices.Delete(all, 0, 1)
 	}
 	return append(all, r)

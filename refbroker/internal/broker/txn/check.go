@@ -258,7 +258,7 @@ func (c *checkRun) checkHalf(at int64) (int64, error) {
 	}
 	c.s.ending.Lock()
 	defer c.s.ending.Unlock()
-	if c.s.isMarkedEnded(halfKey{c.queue, at}) || phys < c.s.tenureStart && c.s.wasResolved(&m) {
+	if c.s.isMarkedEnded(halfKey{c.queue, at}) || (phys < c.s.tenureStart && c.s.wasResolved(&m)) {
 		return at + 1, nil
 	}
 	if !c.s.Role.IsMaster() { // this broker is a slave that acts as master
@@ -304,7 +304,7 @@ func (s *Service) hasMessage(topic, uniq string, half *protocol.Message, follows
 		}
 		id, _ := protocol.Property(m.Properties, protocol.PropUniqKey)
 		same := id == uniq && m.BornTimestamp == half.BornTimestamp && m.BodyCRC == half.BodyCRC // some clients reuse keys
-		found = found || same && follows(&m)
+		found = found || (same && follows(&m))
 	})
 	return found
 }
@@ -319,7 +319,7 @@ func (c *checkRun) decide(at int64, m *protocol.Message) (int64, error) {
 	if err != nil {
 		checks = 0
 	}
-	if times != "" && checks >= cfg.TransactionCheckMax || age > int64(cfg.FileReservedTime)*3600*1000 {
+	if (times != "" && checks >= cfg.TransactionCheckMax) || age > int64(cfg.FileReservedTime)*3600*1000 {
 		return at + 1, c.discard(m)
 	}
 	if m.StoreTimestamp >= c.began.UnixMilli() {

@@ -407,7 +407,7 @@ func (s *Service) takeOps(interval time.Duration) (queue int32, text []byte) {
 	now := time.Now()
 	limit := max(s.Config.Get().TransactionOpMsgMaxSize, 1)
 	for queue, batch := range s.ops {
-		if len(batch.text) == 0 || len(batch.text) < limit && now.Sub(batch.wrote) < interval {
+		if len(batch.text) == 0 || (len(batch.text) < limit && now.Sub(batch.wrote) < interval) {
 			continue
 		}
 		n := len(batch.text)

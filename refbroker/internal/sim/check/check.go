@@ -220,7 +220,7 @@ func (c *checker) indexFaults() {
 			hit := filter(c.Config.Nodes, func(n history.Node) bool {
 				return (n.Broker == g.name || n.Broker == "") && slices.Contains(f.Nodes, n.Name)
 			})
-			return len(hit) > 1 || len(hit) == 1 && !isNetworkFault(f)
+			return len(hit) > 1 || (len(hit) == 1 && !isNetworkFault(f))
 		})
 		for _, b := range g.brokers {
 			b.faults = filter(faults, func(f history.Fault) bool { return slices.Contains(f.Nodes, b.Name) && !isNetworkFault(f) })

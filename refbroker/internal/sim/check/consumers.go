@@ -84,7 +84,7 @@ func (c *checker) checkPops() {
 			first, again := pops[0].op, pops[i].op
 			visible := first.Start + first.Invisible
 			ack := acked[delivery{first.Group, m.ID}]
-			if again.Group == first.Group && (again.End < visible-c.Config.TimerPrecision || ack != 0 && ack < visible) {
+			if again.Group == first.Group && (again.End < visible-c.Config.TimerPrecision || (ack != 0 && ack < visible)) {
 				g := c.brokers[first.Addr].group
 				// A fault may have undone the offset of a pop that no client saw, whose checkpoint then made a second copy.
 				copied := (pops[0].Retry || pops[i].Retry) && occurs(g.faults, m.sent, first.Start)

@@ -203,7 +203,7 @@ func (c *checker) checkMasters() {
 				own.epoch = s.MasterEpoch
 			}
 		}
-		if b.Slave || own.epoch == 0 && c.Config.Replication == history.Controller {
+		if b.Slave || (own.epoch == 0 && c.Config.Replication == history.Controller) {
 			c.anomaly(TwoMasters, "", "the %s was acknowledged by a broker that was never master", c.describe(op))
 			continue
 		}

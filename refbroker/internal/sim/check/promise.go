@@ -81,7 +81,7 @@ func (c *checker) mayLeaveMaster(r record) bool {
 		return c.mayBeLost(r)
 	}
 	// Only with allAckInSyncStateSet are consumers limited to what all members have.
-	return c.areMembersErased(r) || c.hasUncleanMaster(r) || !c.Config.AllAck && c.losesMasterEarly(r)
+	return c.areMembersErased(r) || c.hasUncleanMaster(r) || (!c.Config.AllAck && c.losesMasterEarly(r))
 }
 
 // losesMasterEarly reports whether the master that wrote a record was erased, or was replaced before the slaves had
@@ -104,7 +104,7 @@ func (c *checker) isErased(b *broker, r record) bool {
 	}
 	flushed := settle(b.faults, r.end, c.Config.FlushInterval)
 	return occurs(b.faults, r.start, flushed, history.PowerCut, history.DiskFailure) ||
-		c.Config.TransientPool && occurs(b.faults, r.start, flushed, history.Kill, history.DiskFull)
+		(c.Config.TransientPool && occurs(b.faults, r.start, flushed, history.Kill, history.DiskFull))
 }
 
 // isDamaged reports whether a part of a broker's store, or all of it, was damaged in a period.
@@ -138,7 +138,7 @@ func (c *checker) areCopiesErased(r record) bool {
 // and consumers wait for the minimum size.
 func (c *checker) areMembersErased(r record) bool {
 	erased := c.erasedBrokers(r)
-	if len(erased) == 0 || c.Config.AllAck && len(erased) < c.Config.MinInSyncReplicas {
+	if len(erased) == 0 || (c.Config.AllAck && len(erased) < c.Config.MinInSyncReplicas) {
 		return false
 	}
 	return slices.ContainsFunc(r.group.statesDuring(r.start, r.end), func(s history.SyncState) bool {
@@ -185,7 +185,7 @@ func (c *checker) hasUncleanMaster(r record) bool {
 		if !allowed || s.At < since {
 			continue
 		}
-		if !slices.Contains(before.InSync, s.Master) && s.At <= c.replicated(r) || c.isErased(c.brokers[s.Master], r) {
+		if (!slices.Contains(before.InSync, s.Master) && s.At <= c.replicated(r)) || c.isErased(c.brokers[s.Master], r) {
 			return true
 		}
 	}

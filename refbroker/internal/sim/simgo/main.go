@@ -104,7 +104,7 @@ func patch(src fs.FS, installed string) (map[string]string, error) {
 			files[e.file] = string(source)
 		}
 		text, repeats := strings.CutPrefix(e.text, each)
-		if n := strings.Count(files[e.file], e.anchor); n == 0 || n > 1 && !repeats {
+		if n := strings.Count(files[e.file], e.anchor); n == 0 || (n > 1 && !repeats) {
 			return nil, fmt.Errorf("%s contains %q %d times", e.file, e.anchor, n)
 		}
 		files[e.file] = strings.ReplaceAll(files[e.file], e.anchor, strings.ReplaceAll(text, "§", e.anchor))

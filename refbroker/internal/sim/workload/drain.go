@@ -41,7 +41,7 @@ func (w *Workload) Drain(limit time.Duration, acceptable func() bool) {
 		defer w.mu.Unlock()
 		w.History.End = w.now()
 		quiet := len(w.History.Ops) == before // otherwise a client may have seen more than the replicas showed
-		w.drained = quiet && (w.isReplicated() && w.isDelivered() || w.now() > healed+settleTime && acceptable())
+		w.drained = quiet && ((w.isReplicated() && w.isDelivered()) || (w.now() > healed+settleTime && acceptable()))
 		return w.drained
 	})
 	w.queryOffsets()

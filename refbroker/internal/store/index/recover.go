@@ -46,7 +46,7 @@ func (x *Index) countIntact() int {
 		}
 		end := link.phys - 1
 		expired := func() bool { return x.log.StoredAt(end, -1) } // no record has store time -1
-		if end >= 0 && (i > 0 && x.files[i-1].header.EndPhys != end || i == 0 && !expired()) {
+		if end >= 0 && ((i > 0 && x.files[i-1].header.EndPhys != end) || (i == 0 && !expired())) {
 			return i
 		}
 	}
@@ -99,7 +99,7 @@ func (f *indexFile) hasValidHeader(log Log) bool {
 			return false
 		}
 	}
-	return h.Count == 1 || log.StoredAt(h.BeginPhys, h.BeginTime) && log.StoredAt(h.EndPhys, h.EndTime)
+	return h.Count == 1 || (log.StoredAt(h.BeginPhys, h.BeginTime) && log.StoredAt(h.EndPhys, h.EndTime))
 }
 
 // maxCheckedEntries limits the full check after a clean shutdown to files for which the check takes milliseconds. Larger files
@@ -231,7 +231,7 @@ func (f *indexFile) rebuild(begin, end int64, crashed Log) error {
 		}
 		for len(b) > 0 {
 			e := entryAt(b)
-			if !f.isNextEntry(e, last, end) || crashed != nil && f.mayBeTorn(b) && !crashed.HasKey(e.phys, e.hash) {
+			if !f.isNextEntry(e, last, end) || (crashed != nil && f.mayBeTorn(b) && !crashed.HasKey(e.phys, e.hash)) {
 				f.dropFrom(last, crashed != nil)
 				return nil
 			}

@@ -73,7 +73,7 @@ func (d *Disk) Mount() vfs.FS {
 	return &Disk{d.device, new(d.generation)}
 }
 
-func (d *Disk) unreachable() bool { return d.down || d.mount != nil && *d.mount != d.generation }
+func (d *Disk) unreachable() bool { return d.down || (d.mount != nil && *d.mount != d.generation) }
 
 // node is an inode: a file or a directory.
 type node struct {

@@ -123,7 +123,7 @@ func (n *Network) Reset(a, b netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.conns {
-		if from, to := c.local.Addr(), c.peer.local.Addr(); from == a && to == b || from == b && to == a {
+		if from, to := c.local.Addr(), c.peer.local.Addr(); (from == a && to == b) || (from == b && to == a) {
 			c.abort(syscall.ECONNRESET)
 		}
 	}

@@ -84,8 +84,8 @@ func Describe(o driver.Options) (driver.Capabilities, error) {
 		Provider:    i18n.Sprintf("the driver %s with %s queues", Name, c.queueType),
 		Unsupported: c.unsupported,
 		InClient: func(f workloads.Feature) bool {
-			return f == workloads.SQLFilters || f == workloads.TagFilters && c.exchange == amqp.ExchangeFanout ||
-				c.usesStreams() && (f == workloads.TagFilters || f == workloads.Redelivery)
+			return f == workloads.SQLFilters || (f == workloads.TagFilters && c.exchange == amqp.ExchangeFanout) ||
+				(c.usesStreams() && (f == workloads.TagFilters || f == workloads.Redelivery))
 		},
 		CheckLimits: c.checkLimits, SingleQueue: true,
 	}, err

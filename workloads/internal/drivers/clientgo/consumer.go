@@ -184,7 +184,7 @@ func (c *consumer) ownsQueues() bool {
 	have := c.client.queues()
 	return !slices.ContainsFunc(expected, func(q *primitive.MessageQueue) bool {
 		locked, there := have[*q]
-		return !there || c.cfg.Mode == driver.Orderly && !locked
+		return !there || (c.cfg.Mode == driver.Orderly && !locked)
 	})
 }
 

@@ -184,7 +184,7 @@ func (o *observedStream) RecvMsg(m any) error {
 			o.s.settings.Store(m.GetSettings())
 		}
 	}
-	if err != nil && !errors.Is(err, io.EOF) || r.GetStatus() != nil {
+	if (err != nil && !errors.Is(err, io.EOF)) || r.GetStatus() != nil {
 		o.fail(grpcapi.Err(r, err))
 	}
 	if err != nil {

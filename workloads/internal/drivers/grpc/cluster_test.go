@@ -153,7 +153,7 @@ func TestPreflight(t *testing.T) {
 		{receive("plain", "FIFO", driver.Orderly), nil, "updateSubGroup -g plain -o true"},
 		{receive("plain", "NORMAL", driver.Pop), nil, "change `invisible`"},
 	} {
-		if c.is != nil && !errors.Is(c.err, c.is) || !strings.Contains(fmt.Sprint(c.err), c.text) {
+		if (c.is != nil && !errors.Is(c.err, c.is)) || !strings.Contains(fmt.Sprint(c.err), c.text) {
 			t.Errorf("got %v, want %v with %q", c.err, c.is, c.text)
 		}
 	}

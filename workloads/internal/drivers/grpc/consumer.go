@@ -196,7 +196,7 @@ func (c *consumer) processJobs() {
 	var r driver.Received
 	for j := range c.work {
 		for i, m := range j.messages {
-			if c.ctx.Err() != nil || c.cfg.Invisible > 0 && time.Since(j.received) > c.cfg.Invisible {
+			if c.ctx.Err() != nil || (c.cfg.Invisible > 0 && time.Since(j.received) > c.cfg.Invisible) {
 				break // the broker delivers them again
 			}
 			j.fill(&r, m)

@@ -113,8 +113,8 @@ func (c *Client) cannotUse(q *v2.MessageQueue) bool {
 	if c.Group == nil {
 		needed = v2.Permission_WRITE
 	}
-	return len(q.GetBroker().GetEndpoints().GetAddresses()) == 0 || c.Group == nil && q.Broker.Id != 0 ||
-		q.Permission != needed && q.Permission != v2.Permission_READ_WRITE
+	return len(q.GetBroker().GetEndpoints().GetAddresses()) == 0 || (c.Group == nil && q.Broker.Id != 0) ||
+		(q.Permission != needed && q.Permission != v2.Permission_READ_WRITE)
 }
 
 // routeFrom names only addr in its request, because a proxy in cluster mode advertises what it is told, with its own port.

@@ -24,7 +24,7 @@ func TestClientOptions(t *testing.T) {
 				client.Close()
 			}
 		}
-		if valid != (err == nil) || !valid && !strings.Contains(err.Error(), key+": "+value) {
+		if valid != (err == nil) || (!valid && !strings.Contains(err.Error(), key+": "+value)) {
 			t.Errorf("%s: %v", option, err)
 		}
 	}

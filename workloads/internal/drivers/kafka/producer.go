@@ -236,7 +236,7 @@ func (s *send) classify(line *pipeline) (_ driver.Outcome, code int32) {
 }
 
 func isRefusal(e *kerr.Error) bool {
-	return !e.Retriable && e != kerr.UnknownServerError || e == kerr.NotEnoughReplicas || e == kerr.UnknownTopicOrPartition
+	return (!e.Retriable && e != kerr.UnknownServerError) || e == kerr.NotEnoughReplicas || e == kerr.UnknownTopicOrPartition
 }
 
 func (p *producer) Close(ctx context.Context) error {

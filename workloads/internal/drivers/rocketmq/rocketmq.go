@@ -122,7 +122,7 @@ func appendProperty(b []byte, name, value string) []byte {
 // underscores.
 func (s *selector) SystemProperties() []string {
 	return slices.DeleteFunc(slices.Clone(s.filter.Properties()), func(name string) bool {
-		return name == tagsProperty || !strings.HasPrefix(name, "__") && strings.ToUpper(name) != name
+		return name == tagsProperty || (!strings.HasPrefix(name, "__") && strings.ToUpper(name) != name)
 	})
 }
 

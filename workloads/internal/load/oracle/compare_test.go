@@ -103,7 +103,7 @@ func (n node) equal(name string, want any) {
 	case float64:
 		n.between(name, want, want)
 	default:
-		n.require(name, n.values[name] == want || n.values[name] == nil && isZero(want), want)
+		n.require(name, n.values[name] == want || (n.values[name] == nil && isZero(want)), want)
 	}
 }
 

@@ -152,7 +152,7 @@ func (s *subscriber) dispatch() {
 			m = s.members[slices.IndexFunc(s.members, isFree)]
 		}
 		blocks := func(o *transfer) bool {
-			return o.content == t.content || s.group.mode == "orderly" && o.queue == t.queue
+			return o.content == t.content || (s.group.mode == "orderly" && o.queue == t.queue)
 		}
 		if !isFree(m) || some(s.active, blocks) || s.remaining(t.queue.broker, "freeze", "kill", "withhold") > 0 {
 			continue

@@ -301,7 +301,7 @@ func (p *producer) Send(m *driver.Message) {
 			bytes: len(item.Body), priority: int(m.Priority), undecided: m.Transaction == driver.TxUnknown,
 			intended: m.Intended.Sub(epoch) - item.Waited, waited: item.Waited, called: now(), resent: never, done: never,
 		}
-		logged.rollsBack = m.Transaction == driver.TxRollback || logged.undecided && m.Check == driver.TxRollback
+		logged.rollsBack = m.Transaction == driver.TxRollback || (logged.undecided && m.Check == driver.TxRollback)
 		if m.DelayLevel > 0 {
 			logged.due = (logged.intended + levelDelay).Truncate(ms)
 		} else if !m.DeliverAt.IsZero() {

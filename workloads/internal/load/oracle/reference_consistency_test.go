@@ -119,7 +119,7 @@ func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
 			truncated += oneIf(p.offset >= r.lengths[p.at(0)])
 		}
 	}
-	if c.filter != "" || c.mode == "pop" || !some(own, r.isFirst) || r.died != never && reported == 0 {
+	if c.filter != "" || c.mode == "pop" || !some(own, r.isFirst) || (r.died != never && reported == 0) {
 		n.equal("skippedOffsets", nil)
 		return
 	}

@@ -132,7 +132,7 @@ func (r *reference) checkConsumerOnlyLedger(firsts []receipt) {
 	n.require("notChecked", slices.Contains(listed, "lost") && slices.Contains(listed, "acked") && !slices.Contains(listed, "received"), "lost and acked")
 	for _, v := range n.list("violations") {
 		v.requireExample(some(r.receipts, func(d receipt) bool {
-			return v.locates(d.place) && (d.anonymous || v.names(d.message)) && (v.text("kind") == "corrupt" && d.corrupt || !r.isFirst(d))
+			return v.locates(d.place) && (d.anonymous || v.names(d.message)) && ((v.text("kind") == "corrupt" && d.corrupt) || !r.isFirst(d))
 		}), "kind", "group")
 	}
 }
@@ -140,7 +140,7 @@ func (r *reference) checkConsumerOnlyLedger(firsts []receipt) {
 // checkGaps requires a gap for each lost message that is followed by one of its sender in each queue, and allows one for
 // each lost message.
 func (r *reference) checkGaps(n node, c *consumerGroup, own []receipt) {
-	if c.filter != "" || own == nil || c.mode == "pop" && n.values["gaps"] == nil {
+	if c.filter != "" || own == nil || (c.mode == "pop" && n.values["gaps"] == nil) {
 		n.equal("gaps", nil)
 		return
 	}

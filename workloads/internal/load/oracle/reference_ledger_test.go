@@ -119,7 +119,7 @@ func (r *reference) isMeasured(n node, name string) bool {
 	case name == "visible":
 		return n.count("rolledBack") > 0 && len(r.consumers) > 0
 	}
-	return n.count("received") > 0 || name == "received" && len(r.consumers) > 0
+	return n.count("received") > 0 || (name == "received" && len(r.consumers) > 0)
 }
 
 func (r *reference) hasOpaqueGroup(n node) bool {
@@ -215,7 +215,7 @@ func (r *reference) causes(d receipt) []string {
 	})
 	also("retried", count(all, func(o receipt) bool { return o.failed }) > count(all, func(o receipt) bool { return o.cause == "retried" }))
 	also("replayed", sameOffset && d.cause != "retried" && rewinds != nil)
-	also("redelivered", wasInProgress || (sameOffset && d.cause == "duplicated" || d.attempt > 0 && d.cause == "") && r.wasDisturbed(d.consumers, d.at))
+	also("redelivered", wasInProgress || (((sameOffset && d.cause == "duplicated") || (d.attempt > 0 && d.cause == "")) && r.wasDisturbed(d.consumers, d.at)))
 	if !sameOffset && some(r.receipts, func(o receipt) bool { return o.at <= d.at && o.place == d.place && o.message != d.message }) {
 		causes = append(causes, "redelivered", "duplicated") // a failover has given the offset to two messages
 	}
@@ -304,6 +304,6 @@ func (n node) locates(p place) bool {
 
 // wasSeenAt reports whether m was acknowledged or received at the place that an example gives, if it gives one.
 func (r *reference) wasSeenAt(n node, m *message) bool {
-	return n.count("offset") < 0 || m.ackedAt != nil && n.locates(*m.ackedAt) ||
+	return n.count("offset") < 0 || (m.ackedAt != nil && n.locates(*m.ackedAt)) ||
 		some(r.receipts, func(d receipt) bool { return d.message == m && n.locates(d.place) })
 }

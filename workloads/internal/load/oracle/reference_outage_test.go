@@ -79,7 +79,7 @@ func (r *reference) silences(broker string, sends []observation) (all []*silence
 	ended := ticks(sends, isAny)
 	firstAck := append(ticks(sends, func(o observation) bool { return o.kind == "served" }), never)[0]
 	own = where(own, func(o observation) bool {
-		return o.broker == broker || o.broker == "" && !span{firstAck, served[0]}.has(o.at)
+		return o.broker == broker || (o.broker == "" && !span{firstAck, served[0]}.has(o.at))
 	})
 	firstCall := map[time.Duration]time.Duration{never: never} // by served tick
 	for _, o := range where(own, servedBy(broker)) {
@@ -106,7 +106,7 @@ func (r *reference) silences(broker string, sends []observation) (all []*silence
 		waits = append(waits, b-firstCall[b])
 		s.resumed, s.failures = firstCall[b], where(own, func(o observation) bool { return o.kind != "served" && span{a, b}.has(o.at) })
 		s.waits = where(own, func(o observation) bool {
-			return o.called < b && o.lastCall >= a && (o.at > a || o.at == a && o.kind != "served")
+			return o.called < b && o.lastCall >= a && (o.at > a || (o.at == a && o.kind != "served"))
 		})
 		if before, _ := slices.BinarySearch(ended, b); before > 0 {
 			s.end = ended[before-1]
@@ -121,7 +121,7 @@ func (r *reference) silences(broker string, sends []observation) (all []*silence
 		if !s.open {
 			s.end = b
 		}
-		if !s.isFirst || b != never || len(ticks(s.waits, isAny)) >= 5 && some(own, func(o observation) bool { return o.broker == broker }) {
+		if !s.isFirst || b != never || (len(ticks(s.waits, isAny)) >= 5 && some(own, func(o observation) bool { return o.broker == broker })) {
 			all = append(all, s)
 		}
 		a = b
@@ -157,7 +157,7 @@ func (s *silence) isProducerOutage(sends []observation, handoff bool) bool {
 	})
 	length := s.end - s.start
 	return length > 0 && (!s.open || s.wasTriedFrom(s.a+4*s.spacing)) &&
-		(s.longestWait() >= s.limit || len(failures) >= 5 && length >= s.limit || len(unreachable) >= 5 && length >= 4*s.spacing || handoff)
+		(s.longestWait() >= s.limit || (len(failures) >= 5 && length >= s.limit) || (len(unreachable) >= 5 && length >= 4*s.spacing) || handoff)
 }
 
 // disruptions returns the periods of rule 4.

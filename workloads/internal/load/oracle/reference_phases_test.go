@@ -94,7 +94,7 @@ func (r *reference) collectSamples() {
 		s.isTimed = !special
 		r.samples = append(r.samples, new(s))
 		if special {
-			s.op, s.isTimed = second, op == "send" || !s.isOK() || s.end >= s.due && r.knowsDueTimes() // an early message has no latency
+			s.op, s.isTimed = second, op == "send" || !s.isOK() || (s.end >= s.due && r.knowsDueTimes()) // an early message has no latency
 			r.samples = append(r.samples, new(s))
 		}
 	}
@@ -176,7 +176,7 @@ func (r *reference) checkPhases() {
 		samples := r.operation(op, group, broker)
 		for i, phase := range nodes {
 			// Nothing is planned for the drain, so it may have no operations.
-			if n := phase.element(list, op, group+broker); n.exists() || len(samples) > 0 && r.phases[i].name != "drain" {
+			if n := phase.element(list, op, group+broker); n.exists() || (len(samples) > 0 && r.phases[i].name != "drain") {
 				r.checkOperation(n, op, broker != "", i, samples)
 			}
 		}

@@ -194,7 +194,7 @@ func (r *reference) pauses(c *consumerGroup) (all []span) {
 
 // isMember reports whether a member counts at a time. A run cannot know when a generator died, only when it noticed that.
 func (r *reference) isMember(m *membership, at time.Duration) bool {
-	return m.has(at) || m.to >= r.died && span{m.from, r.stop}.has(at)
+	return m.has(at) || (m.to >= r.died && span{m.from, r.stop}.has(at))
 }
 
 // consumingTime returns for how much of a span one of the groups had a member and was not paused.

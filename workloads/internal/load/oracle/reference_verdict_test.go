@@ -12,7 +12,7 @@ import (
 
 // holds takes a value in the threshold's unit. NaN, which stands for no value, never holds.
 func (t threshold) holds(v float64) bool {
-	return v == t.limit && t.cmp != ">" || v < t.limit && t.cmp == "<=" || v > t.limit && t.cmp[0] == '>'
+	return (v == t.limit && t.cmp != ">") || (v < t.limit && t.cmp == "<=") || (v > t.limit && t.cmp[0] == '>')
 }
 
 func (t threshold) isVolume() bool { return t.metric == "rate" || t.metric == "count" }
@@ -204,12 +204,12 @@ func (r *reference) worstWindow(t threshold, until time.Duration) (worst float64
 		if !t.isVolume() && w.to >= scope.to {
 			w.to = never
 		}
-		if w.to > until || t.isVolume() && w.to > min(scope.to, r.stop) {
+		if w.to > until || (t.isVolume() && w.to > min(scope.to, r.stop)) {
 			break
 		}
 		v := r.value(t, w)
-		unproven = unproven || math.IsNaN(v) && t.unit == "us" && r.value(slowest, w) > t.limit
-		if math.IsNaN(worst) || t.cmp == "<=" && v > worst || t.cmp == ">=" && v < worst {
+		unproven = unproven || (math.IsNaN(v) && t.unit == "us" && r.value(slowest, w) > t.limit)
+		if math.IsNaN(worst) || (t.cmp == "<=" && v > worst) || (t.cmp == ">=" && v < worst) {
 			worst = v
 		}
 	}
@@ -258,7 +258,7 @@ func (r *reference) checkAbort(n node, t threshold) {
 func (r *reference) catchUpValue(t threshold) float64 {
 	phase := r.run.element("phases", t.phase)
 	switch n := phase.child("catchUp"); {
-	case !phase.exists() || !n.exists() && !some(r.receipts, r.isFirst):
+	case !phase.exists() || (!n.exists() && !some(r.receipts, r.isFirst)):
 		return math.NaN()
 	case t.metric == "catchUp" && !n.exists():
 		return 1000 * phase.number("transitMillis")

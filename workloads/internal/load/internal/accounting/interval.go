@@ -98,7 +98,7 @@ func (a *Aggregator) point(p results.Point, end time.Duration) results.Point {
 			switch {
 			case broker == "":
 				op.Planned = planned[name]
-				m.ops[name] = name == results.OpSend && !a.plan.ConsumesOnly() || name == results.OpReceive && len(a.plan.Consumers) > 0
+				m.ops[name] = (name == results.OpSend && !a.plan.ConsumesOnly()) || (name == results.OpReceive && len(a.plan.Consumers) > 0)
 			case name == results.OpSend, name == results.OpReply:
 				op.Planned = op.Count + op.Errors + op.OneWay
 			}

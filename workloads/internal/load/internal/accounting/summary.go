@@ -95,7 +95,7 @@ func (a *Aggregator) phaseResult(i int, total *recorder.Tally) results.Phase {
 	for _, n := range a.due.Phase(i) {
 		planned += n
 	}
-	if planned > 0 || !p.Drain && !a.plan.ConsumesOnly() {
+	if planned > 0 || (!p.Drain && !a.plan.ConsumesOnly()) {
 		out.Operations = append(out.Operations, a.sendOperations(i, planned, total)...)
 	}
 	if len(a.plan.Consumers) > 0 && (!p.Drain || total.Received > 0) {
@@ -255,7 +255,7 @@ func (a *Aggregator) streamsOf(op, group string) []bool {
 	var out []bool
 	for i := range a.plan.Producers {
 		p := &a.plan.Producers[i]
-		has := op == results.OpSend || op == results.OpReply && p.Request
+		has := op == results.OpSend || (op == results.OpReply && p.Request)
 		out = append(out, has && (group == "" || group == p.Name))
 	}
 	for i := range a.plan.Consumers {

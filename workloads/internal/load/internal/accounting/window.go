@@ -60,7 +60,7 @@ func (a *Aggregator) newWindow(t workloads.Threshold) *window {
 	}
 	for i := range a.timeline.Phases {
 		p := &a.timeline.Phases[i]
-		w.phases[i] = t.Phase == p.Name || t.Phase == "" && !p.Warmup
+		w.phases[i] = t.Phase == p.Name || (t.Phase == "" && !p.Warmup)
 		if !w.phases[i] {
 			continue
 		}
@@ -102,7 +102,7 @@ func (w *window) add(phase, stream int, broker string, t *recorder.Tally) {
 
 // end calls ended with the current window if the window is over at the time at, or if last is set.
 func (w *window) end(at time.Duration, last bool, ended func(*judge.Window)) {
-	if w.Window == 0 || at < w.next && !last {
+	if w.Window == 0 || (at < w.next && !last) {
 		return
 	}
 	counted := w.isCounted()
@@ -110,7 +110,7 @@ func (w *window) end(at time.Duration, last bool, ended func(*judge.Window)) {
 		w.next = at + w.Window
 		return
 	}
-	if at > w.began && !(counted && (last && at < w.next || w.next > w.to)) {
+	if at > w.began && !(counted && ((last && at < w.next) || w.next > w.to)) {
 		ended(w.until(at))
 	}
 	w.tally.Reset()
@@ -151,7 +151,7 @@ func (a *Aggregator) NextWindowEnd(latest time.Duration) time.Duration {
 // last window of a phase stays open for late results, so that window is returned only after the send timeout has passed.
 func (a *Aggregator) OpenWindow(threshold int) *judge.Window {
 	w := a.windows[threshold]
-	if w.Window == 0 && a.now >= w.from+judge.MinRateSpan || !w.isCounted() && a.now >= w.to+a.cfg.Layout.MaxSendTimeout() {
+	if (w.Window == 0 && a.now >= w.from+judge.MinRateSpan) || (!w.isCounted() && a.now >= w.to+a.cfg.Layout.MaxSendTimeout()) {
 		return w.until(a.now)
 	}
 	return nil

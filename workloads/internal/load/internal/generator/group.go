@@ -159,7 +159,7 @@ func (g *group) remainingPause() time.Duration {
 		return -g.clock.Elapsed()
 	}
 	until := time.Duration(g.pausedUntil.Load())
-	if until == 0 && g.spec.Pause.Period <= 0 || !g.clock.HasStart() {
+	if (until == 0 && g.spec.Pause.Period <= 0) || !g.clock.HasStart() {
 		return 0
 	}
 	now := max(0, g.clock.Elapsed())

@@ -210,7 +210,7 @@ type plannedCounter struct {
 // as the planned messages.
 func newPlannedCounter(s *source) *plannedCounter {
 	unscheduled := func(p workloads.Phase) bool { return layout.HasClosedLoop(&p, s.spec.Name) || p.OpenEnded() }
-	if slices.ContainsFunc(s.clock.Phases, unscheduled) || s.shard.of > 1 && s.spec.Ordered {
+	if slices.ContainsFunc(s.clock.Phases, unscheduled) || (s.shard.of > 1 && s.spec.Ordered) {
 		return nil
 	}
 	c := &plannedCounter{schedule: s.newSchedule()}

@@ -112,12 +112,12 @@ func (s *silence) resolution() time.Duration {
 // isSendOutage applies rules 1 to 4.
 func (s *silence) isSendOutage() bool {
 	e, open := s.extent()
-	if e.length() == 0 || open && s.lastTried-s.from < limitFactor*s.spacing {
+	if e.length() == 0 || (open && s.lastTried-s.from < limitFactor*s.spacing) {
 		return false
 	}
 	return s.longestWait-s.stalled >= s.limit ||
-		s.failed.isFull() && e.length()-s.stalled >= s.limit ||
-		s.unreachable.isFull() && s.stalled == 0 && e.length() >= limitFactor*s.spacing ||
+		(s.failed.isFull() && e.length()-s.stalled >= s.limit) ||
+		(s.unreachable.isFull() && s.stalled == 0 && e.length() >= limitFactor*s.spacing) ||
 		s.isHandoff
 }
 
@@ -145,7 +145,7 @@ func (v *service) current() *silence { return &v.silences[len(v.silences)-1] }
 
 // isInUse reports whether the load is known to use the service.
 func (v *service) isInUse() bool {
-	return v.served > 0 || v.broker != results.Unattributed && v.current().failed.isFull()
+	return v.served > 0 || (v.broker != results.Unattributed && v.current().failed.isFull())
 }
 
 // addWait passes a mark to the silences that the mark overlaps.
