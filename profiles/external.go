@@ -63,8 +63,12 @@ func attachExternal(ctx context.Context, p *Profile, opt Options) (Cluster, erro
 		endpoints.Controllers = append(endpoints.Controllers, p.Nodes[i].Address)
 	}
 	c := &externalCluster{
-		profile: p, operator: opt.Operator,
-		exits: make(chan Exit), stopping: make(chan struct{}), aborted: make(chan struct{}), active: map[string]bool{},
+		profile:  p,
+		operator: opt.Operator,
+		exits:    make(chan Exit),
+		stopping: make(chan struct{}),
+		aborted:  make(chan struct{}),
+		active:   map[string]bool{},
 	}
 	endpoints.Nodes = c.Nodes
 	c.inspector = p.adapter(opt).Inspector(endpoints)

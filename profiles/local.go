@@ -85,8 +85,14 @@ func startLocal(ctx context.Context, p *Profile, opt Options) (Cluster, error) {
 	}
 	for attempt := 1; ; attempt++ {
 		c := &localCluster{
-			profile: p, opt: opt, adapter: adapter, launcher: launcher, settings: launcher.Settings(),
-			restartGrace: restartGrace, exits: make(chan Exit, len(p.Nodes)), stopping: make(chan struct{}),
+			profile:      p,
+			opt:          opt,
+			adapter:      adapter,
+			launcher:     launcher,
+			settings:     launcher.Settings(),
+			restartGrace: restartGrace,
+			exits:        make(chan Exit, len(p.Nodes)),
+			stopping:     make(chan struct{}),
 		}
 		err := c.start(ctx)
 		if err == nil {
@@ -299,14 +305,28 @@ func (c *localCluster) startProcess(s *nodeSlot, restart bool) (*nodeProcess, er
 		return nil, errStopped
 	}
 	node := Node{
-		Name: s.spec.Name, Role: s.spec.Role, Group: s.spec.Group(), Kind: c.profile.spec().KindOf(&s.spec),
-		Version: s.launch.Version, Address: s.Address(), Command: secret.ConcealCommand(strings.Join(s.launch.Argv, " ")),
-		Data: s.Dir, Log: filepath.Join(c.opt.Dir, s.spec.Name+".log"), Endpoints: s.launch.Endpoints,
+		Name:      s.spec.Name,
+		Role:      s.spec.Role,
+		Group:     s.spec.Group(),
+		Kind:      c.profile.spec().KindOf(&s.spec),
+		Version:   s.launch.Version,
+		Address:   s.Address(),
+		Command:   secret.ConcealCommand(strings.Join(s.launch.Argv, " ")),
+		Data:      s.Dir,
+		Log:       filepath.Join(c.opt.Dir, s.spec.Name+".log"),
+		Endpoints: s.launch.Endpoints,
 	}
 	process, err := proc.Start(proc.Config{
-		Name: node.Name, Argv: s.launch.Argv, Env: slices.Concat(s.launch.Env, c.opt.Env), Dir: s.Dir,
-		LogFile: node.Log, AppendLog: restart, ReadyLine: s.launch.ReadyLine, OwnLogs: s.launch.OwnLogs, OnThread: s.sandbox.Do,
-		Filter: c.secretFilter(s),
+		Name:      node.Name,
+		Argv:      s.launch.Argv,
+		Env:       slices.Concat(s.launch.Env, c.opt.Env),
+		Dir:       s.Dir,
+		LogFile:   node.Log,
+		AppendLog: restart,
+		ReadyLine: s.launch.ReadyLine,
+		OwnLogs:   s.launch.OwnLogs,
+		OnThread:  s.sandbox.Do,
+		Filter:    c.secretFilter(s),
 	})
 	if err != nil {
 		return nil, err

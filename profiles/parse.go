@@ -22,7 +22,8 @@ import (
 func parse(name string, text []byte) (*Profile, error) {
 	d := &decoder{
 		Reader:  strictyaml.Reader{Noun: i18n.Sprintf("profile"), Minimum: i18n.Sprintf("a name, a kind and nodes"), Scripts: true},
-		profile: &Profile{Settings: map[string]string{}}, dir: filepath.Dir(name),
+		profile: &Profile{Settings: map[string]string{}},
+		dir:     filepath.Dir(name),
 	}
 	keys := strictyaml.TopKeys(text)
 	if slices.Contains(keys, "producerRate") || slices.Contains(keys, "phases") {

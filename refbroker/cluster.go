@@ -233,8 +233,12 @@ func (c *Cluster) Dir() string { return c.cfg.Dir }
 // ends. With access control, it signs with the brokers' innerClientAuthenticationCredentials.
 func (c *Cluster) CreateTopic(ctx context.Context, name string, queues int, attributes ...string) error {
 	h := &protocol.CreateTopicRequestHeader{
-		Topic: name, DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: int32(queues), WriteQueueNums: int32(queues),
-		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag,
+		Topic:           name,
+		DefaultTopic:    protocol.TopicAutoCreate,
+		ReadQueueNums:   int32(queues),
+		WriteQueueNums:  int32(queues),
+		Perm:            protocol.PermRead | protocol.PermWrite,
+		TopicFilterType: protocol.SingleTag,
 	}
 	if len(attributes) > 0 {
 		h.Attributes = protocol.Some("+" + strings.Join(attributes, ",+"))

@@ -50,9 +50,13 @@ func (c *Cluster) sendProbe(ctx context.Context, client *remoting.Client, name s
 		return fmt.Errorf("the route of the topic %s has no writable queue", name)
 	}
 	_, err = admin.At(client, master).Do(ctx, &protocol.Command{
-		Code: protocol.CodeSendMessageV2, Body: []byte("ready?"),
+		Code: protocol.CodeSendMessageV2,
+		Body: []byte("ready?"),
 		Header: &protocol.SendMessageRequestHeader{
-			ProducerGroup: name, Topic: name, DefaultTopic: protocol.TopicAutoCreate, BornTimestamp: time.Now().UnixMilli(),
+			ProducerGroup: name,
+			Topic:         name,
+			DefaultTopic:  protocol.TopicAutoCreate,
+			BornTimestamp: time.Now().UnixMilli(),
 		},
 	})
 	return err

@@ -120,8 +120,13 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 	if len(d.Breakdown) == 0 && d.Limitation.IsZero() {
 		return nil
 	}
-	s := &doc.Section{ID: "breakdown", Title: l.Sprintf("Latency breakdown"), Brief: true, Charts: []string{"breakdown"},
-		Caveats: l.Sentences([]i18n.Message{d.Limitation})}
+	s := &doc.Section{
+		ID:      "breakdown",
+		Title:   l.Sprintf("Latency breakdown"),
+		Brief:   true,
+		Charts:  []string{"breakdown"},
+		Caveats: l.Sentences([]i18n.Message{d.Limitation}),
+	}
 	shown := selectBreakdowns(d.Breakdown)
 	for _, h := range pathHalves(l) {
 		s.AddTables(h.table(l, shown))
@@ -146,8 +151,11 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 // breakdownChart returns nil if there is no breakdown. A single stage has the same colour in every report.
 func breakdownChart(l locale.Language, d *results.Diagnosis) *chart.Chart {
 	rows := selectBreakdowns(d.Breakdown)
-	c := &chart.Chart{Name: "breakdown", Title: l.Sprintf("Mean latency by stage; each panel has its own scale"),
-		Description: l.Sprintf("A stacked bar for each phase and broker. The tables of the latency breakdown have the values.")}
+	c := &chart.Chart{
+		Name:        "breakdown",
+		Title:       l.Sprintf("Mean latency by stage; each panel has its own scale"),
+		Description: l.Sprintf("A stacked bar for each phase and broker. The tables of the latency breakdown have the values."),
+	}
 	for _, b := range rows {
 		c.Rows = append(c.Rows, tty.TruncateMiddle(locale.Clean(b.Phase), 12)+" · "+tty.TruncateMiddle(brokerName(l, b.Broker), 14))
 	}

@@ -9,10 +9,15 @@ import (
 // brokersSection shows each broker's part of the operations. The latencies of a single broker repeat the totals, so
 // only the page has them.
 func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
-	s := &doc.Section{ID: "brokers", Title: l.Sprintf("By broker"), Brief: true,
-		Charts: []string{"broker-rate", "broker-latency", "broker-errors"}, Lead: []string{
+	s := &doc.Section{
+		ID:     "brokers",
+		Title:  l.Sprintf("By broker"),
+		Brief:  true,
+		Charts: []string{"broker-rate", "broker-latency", "broker-errors"},
+		Lead: []string{
 			l.Sprintf("The same messages as above, by the broker that was tried or that delivered them. A message is unattributed if no broker was tried, or if the driver does not know which."),
-		}}
+		},
+	}
 	for _, kind := range []struct{ op, caption string }{
 		{results.OpSend, l.Sprintf("Sent, by broker")}, {results.OpReply, l.Sprintf("Replies, by broker")},
 		{results.OpReceive, l.Sprintf("Received, by broker")}, {results.OpDelivery, l.Sprintf("Delayed messages, by broker")},

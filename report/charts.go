@@ -116,8 +116,15 @@ func (g runReport) newTimeChart(name, title string, about int, series ...chart.S
 		axis.Start = g.Run.Started.In(g.zone)
 	}
 	outages := g.outages(who)
-	c := &chart.Chart{Name: name, Title: title, Series: series,
-		Bands: g.Bands(), Markers: g.markers(outages), Shades: g.outageShades(who, outages), Rejected: g.rejectedBands()}
+	c := &chart.Chart{
+		Name:     name,
+		Title:    title,
+		Series:   series,
+		Bands:    g.Bands(),
+		Markers:  g.markers(outages),
+		Shades:   g.outageShades(who, outages),
+		Rejected: g.rejectedBands(),
+	}
 	c.SetTime(axis)
 	return c
 }
@@ -161,8 +168,11 @@ func nonZero(all ...chart.Series) []chart.Series {
 }
 
 func (g runReport) latencyChart(name, title string, about int, cols []timeline.LatencyColumn) *chart.Chart {
-	all := []chart.Series{{Label: g.Lang.Sprintf("mean"), Style: chart.StatisticStyle("mean"),
-		Points: chart.Points(cols, func(c timeline.LatencyColumn) (float64, float64) { return c.Time, max(1, c.Mean) })}}
+	all := []chart.Series{{
+		Label:  g.Lang.Sprintf("mean"),
+		Style:  chart.StatisticStyle("mean"),
+		Points: chart.Points(cols, func(c timeline.LatencyColumn) (float64, float64) { return c.Time, max(1, c.Mean) }),
+	}}
 	for _, q := range timeline.Percentiles {
 		name := fmt.Sprint("p", q)
 		all = append(all, chart.Series{Label: name, Style: chart.StatisticStyle(name), Points: timeline.LatencyCurve(cols, q)})
@@ -327,8 +337,11 @@ func (g runReport) backlogChart() *chart.Chart {
 		return nil
 	}
 	return g.finish(g.newTimeChart("backlog", g.Lang.Sprintf("Backlog: acknowledged and not yet received"), chart.Receive, nonZero(
-		chart.Series{Label: g.Lang.Sprintf("backlog"), Style: chart.Receive,
-			Points: g.Curve(func(p timeline.Column) float64 { return float64(p.Backlog) })},
+		chart.Series{
+			Label:  g.Lang.Sprintf("backlog"),
+			Style:  chart.Receive,
+			Points: g.Curve(func(p timeline.Column) float64 { return float64(p.Backlog) }),
+		},
 	)...), chart.Counts)
 }
 

@@ -144,12 +144,19 @@ func rewindConclusion(l locale.Language, run *results.Run) Conclusion {
 			took = max(took, e.TookMillis)
 		}
 	}
-	return Conclusion{Question: QuestionRewind, Value: float64(sum.Exact), Headlines: []Headline{
-		{Label: l.Sprintf("Queues rewound exactly"), Value: l.Sprintf("%d of %d", sum.Exact, sum.Queues),
-			Note: l.Sprintf("%s of %s messages replayed", locale.Count(sum.Replayed), locale.Count(sum.Expected)),
-			Bad:  sum.Exact < sum.Queues || sum.Replayed < sum.Expected},
-		{Label: l.Sprintf("Time to rewind"), Value: doc.Millis(took).Text, Note: l.Sprintf("longest of %s", l.Plural(count, "rewind"))},
-	}}
+	return Conclusion{
+		Question: QuestionRewind,
+		Value:    float64(sum.Exact),
+		Headlines: []Headline{
+			{
+				Label: l.Sprintf("Queues rewound exactly"),
+				Value: l.Sprintf("%d of %d", sum.Exact, sum.Queues),
+				Note:  l.Sprintf("%s of %s messages replayed", locale.Count(sum.Replayed), locale.Count(sum.Expected)),
+				Bad:   sum.Exact < sum.Queues || sum.Replayed < sum.Expected,
+			},
+			{Label: l.Sprintf("Time to rewind"), Value: doc.Millis(took).Text, Note: l.Sprintf("longest of %s", l.Plural(count, "rewind"))},
+		},
+	}
 }
 
 // largestBacklog returns the phase that began with the largest backlog, or nil. A backlog counts if it is at least
@@ -199,10 +206,14 @@ func backlogConclusion(l locale.Language, run *results.Run) Conclusion {
 		took.Value = "> " + locale.Micros(1000*(last.EndMillis-p.StartMillis))
 		took.Bad = true
 	}
-	return Conclusion{Question: QuestionBacklog, Value: c.Rate, Headlines: []Headline{
-		{Label: l.Sprintf("Drain rate"), Value: locale.Rate(c.Rate), Note: l.Sprintf("in %s, new messages included", locale.Clean(p.Name))},
-		took,
-	}}
+	return Conclusion{
+		Question: QuestionBacklog,
+		Value:    c.Rate,
+		Headlines: []Headline{
+			{Label: l.Sprintf("Drain rate"), Value: locale.Rate(c.Rate), Note: l.Sprintf("in %s, new messages included", locale.Clean(p.Name))},
+			took,
+		},
+	}
 }
 
 func orderConclusion(l locale.Language, run *results.Run) Conclusion {
@@ -212,10 +223,16 @@ func orderConclusion(l locale.Language, run *results.Run) Conclusion {
 			checked += g.Received
 		}
 	}
-	return Conclusion{Question: QuestionOrder, Value: float64(run.Ledger.OutOfOrder), Headlines: []Headline{{
-		Label: l.Sprintf("Order violations"), Value: locale.Count(run.Ledger.OutOfOrder), Bad: run.Ledger.OutOfOrder > 0,
-		Note: l.Sprintf("per key, among %s received", locale.Count(checked)),
-	}}}
+	return Conclusion{
+		Question: QuestionOrder,
+		Value:    float64(run.Ledger.OutOfOrder),
+		Headlines: []Headline{{
+			Label: l.Sprintf("Order violations"),
+			Value: locale.Count(run.Ledger.OutOfOrder),
+			Bad:   run.Ledger.OutOfOrder > 0,
+			Note:  l.Sprintf("per key, among %s received", locale.Count(checked)),
+		}},
+	}
 }
 
 // fastestClosedLoop returns the closed loop after the warm-up with the highest throughput, and its sends, or nil.
@@ -265,10 +282,16 @@ func latenessConclusion(l locale.Language, run *results.Run) Conclusion {
 		}
 	}
 	text := func(statistic string) string { return present.Latency(l, results.OpDelivery, late, statistic).Text }
-	a := Conclusion{Question: QuestionLateness, Value: math.Inf(1), Headlines: []Headline{{
-		Label: l.Sprintf("p99 delivery lateness"), Value: text("p99"), Bad: late.AmongFailures("p99"),
-		Note: l.Sprintf("after the due time, in %s; p50 %s, max %s", locale.Clean(phase.Name), text("p50"), text("max")),
-	}}}
+	a := Conclusion{
+		Question: QuestionLateness,
+		Value:    math.Inf(1),
+		Headlines: []Headline{{
+			Label: l.Sprintf("p99 delivery lateness"),
+			Value: text("p99"),
+			Bad:   late.AmongFailures("p99"),
+			Note:  l.Sprintf("after the due time, in %s; p50 %s, max %s", locale.Clean(phase.Name), text("p50"), text("max")),
+		}},
+	}
 	if v, ok := late.Value("p99"); ok {
 		a.Value = v
 	}

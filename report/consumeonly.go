@@ -33,8 +33,11 @@ func consumptionRows(l locale.Language, run *results.Run) *doc.Table {
 
 // gapsHeadline stands in for the lost messages of a run without producers.
 func gapsHeadline(l locale.Language, sum *results.Ledger) Headline {
-	h := Headline{Label: l.Sprintf("Gaps"), Value: l.Sprintf("not checked"),
-		Note: l.Sprintf("needs the messages of another rmqbench run, and a group without a filter")}
+	h := Headline{
+		Label: l.Sprintf("Gaps"),
+		Value: l.Sprintf("not checked"),
+		Note:  l.Sprintf("needs the messages of another rmqbench run, and a group without a filter"),
+	}
 	if sum.Gaps != nil {
 		h.Value = locale.Count(*sum.Gaps)
 		h.Bad = *sum.Gaps > 0

@@ -53,8 +53,14 @@ func newDigest(run *results.Run, v Verdict, o tty.Options) *doc.Digest {
 	l := o.Lang
 	title := present.RunTitle(l, run)
 	facts := headFacts(l, run)
-	return doc.NewDigest(&doc.Document{Lang: l, Title: title, Facts: facts[:len(facts)-2], // without the start and the duration
-		Status: v.Style, Verdict: string(v.Result), Sentence: v.Sentence}, o)
+	return doc.NewDigest(&doc.Document{
+		Lang:     l,
+		Title:    title,
+		Facts:    facts[:len(facts)-2], // without the start and the duration
+		Status:   v.Style,
+		Verdict:  string(v.Result),
+		Sentence: v.Sentence,
+	}, o)
 }
 
 // splitEssential separates the notes that a summary must show: what the verdict has ignored, and what the user has to clean up.

@@ -96,17 +96,21 @@ func settingsText(nodes []results.Node) string {
 
 func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 	e := run.Environment
-	s := &doc.Section{ID: "environment", Title: l.Sprintf("Environment and settings"), Facts: []doc.Fact{
-		{l.Sprintf("System"), present.OrUnknown(l, e.OS)}, {l.Sprintf("Kernel"), present.OrUnknown(l, e.Kernel)},
-		{l.Sprintf("CPU"), present.OrUnknown(l, e.CPU)}, {l.Sprintf("Cores"), locale.Count(int64(e.Cores))},
-		{l.Sprintf("Memory"), present.Memory(l, e.MemoryBytes)},
-		{l.Sprintf("Filesystem of the nodes' data"), present.OrUnknown(l, e.Filesystem)},
-		{l.Sprintf("Frequency governor"), present.OrUnknown(l, e.Governor)},
-		{"rmqbench", present.OrUnknown(l, describeBinary(&run.Tool))}, {"Go", present.OrUnknown(l, run.Tool.Go)},
-		{l.Sprintf("Workload file"), present.OrUnknown(l, run.Workload.File)},
-		{l.Sprintf("SHA-256 of the workload"), present.OrUnknown(l, results.ShortHash(run.Workload.SHA256))},
-		{l.Sprintf("Seed"), strconv.FormatUint(run.Workload.Seed, 10)},
-	}}
+	s := &doc.Section{
+		ID:    "environment",
+		Title: l.Sprintf("Environment and settings"),
+		Facts: []doc.Fact{
+			{l.Sprintf("System"), present.OrUnknown(l, e.OS)}, {l.Sprintf("Kernel"), present.OrUnknown(l, e.Kernel)},
+			{l.Sprintf("CPU"), present.OrUnknown(l, e.CPU)}, {l.Sprintf("Cores"), locale.Count(int64(e.Cores))},
+			{l.Sprintf("Memory"), present.Memory(l, e.MemoryBytes)},
+			{l.Sprintf("Filesystem of the nodes' data"), present.OrUnknown(l, e.Filesystem)},
+			{l.Sprintf("Frequency governor"), present.OrUnknown(l, e.Governor)},
+			{"rmqbench", present.OrUnknown(l, describeBinary(&run.Tool))}, {"Go", present.OrUnknown(l, run.Tool.Go)},
+			{l.Sprintf("Workload file"), present.OrUnknown(l, run.Workload.File)},
+			{l.Sprintf("SHA-256 of the workload"), present.OrUnknown(l, results.ShortHash(run.Workload.SHA256))},
+			{l.Sprintf("Seed"), strconv.FormatUint(run.Workload.Seed, 10)},
+		},
+	}
 	if d := run.Profile.Durability; d != nil {
 		s.Lead = []string{l.Sprintf("Durability: %s (%s).", present.DurabilityLevel(l, d), present.DurabilityReason(l, d))}
 	}
@@ -131,8 +135,11 @@ func environmentSection(l locale.Language, run *results.Run) *doc.Section {
 }
 
 func reproduceSection(l locale.Language, run *results.Run) *doc.Section {
-	s := &doc.Section{ID: "reproduce", Title: l.Sprintf("How to reproduce this run"),
-		Code: []doc.Code{{Title: l.Sprintf("Command"), Text: reproduceCommand(run)}}}
+	s := &doc.Section{
+		ID:    "reproduce",
+		Title: l.Sprintf("How to reproduce this run"),
+		Code:  []doc.Code{{Title: l.Sprintf("Command"), Text: reproduceCommand(run)}},
+	}
 	s.Lead = []string{l.Sprintf("The schedule, the sizes and the keys follow from the workload and its seed, %s: they are the same on every machine.",
 		strconv.FormatUint(run.Workload.Seed, 10))}
 	if run.Workload.Text != "" {

@@ -55,8 +55,11 @@ func eventSubject(l locale.Language, e results.Event) string {
 }
 
 func rewindTable(l locale.Language, events []results.Event) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("Rewinds"), TextColumns: 1,
-		Head: l.Headings("Group", "At", "Queues", "Exact", "History", "Replayed", "Not replayed", "First replay after")}
+	t := doc.Table{
+		Caption:     l.Sprintf("Rewinds"),
+		TextColumns: 1,
+		Head:        l.Headings("Group", "At", "Queues", "Exact", "History", "Replayed", "Not replayed", "First replay after"),
+	}
 	for _, e := range events {
 		r := e.Rewind
 		if r == nil {
@@ -78,8 +81,14 @@ func rejectionsSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Rejections) == 0 {
 		return nil
 	}
-	s := &doc.Section{ID: "refusals", Title: l.Sprintf("Rejections"), Brief: true, Charts: []string{"refusals"}, Lead: []string{
-		l.Sprintf("Sends that a broker rejected, by response code and kind of remark. None of them was retried.")}}
+	s := &doc.Section{
+		ID:     "refusals",
+		Title:  l.Sprintf("Rejections"),
+		Brief:  true,
+		Charts: []string{"refusals"},
+		Lead: []string{
+			l.Sprintf("Sends that a broker rejected, by response code and kind of remark. None of them was retried.")},
+	}
 	if run.Ledger.Resent > 0 {
 		s.Lead[0] = l.Sprintf("Attempts that were rejected, by response code and kind of remark. The client retried sends on its own.")
 	}

@@ -25,8 +25,11 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 	s := &doc.Section{ID: "faults", Title: l.Sprintf("Faults"), Brief: true}
-	gaps := doc.Table{Caption: l.Sprintf("How long clients were not served"), TextColumns: 2,
-		Head: l.Headings("Fault", "Node", "At", "New producer", "New consumer", "Producers", "Consumers", "Missing")}
+	gaps := doc.Table{
+		Caption:     l.Sprintf("How long clients were not served"),
+		TextColumns: 2,
+		Head:        l.Headings("Fault", "Node", "At", "New producer", "New consumer", "Producers", "Consumers", "Missing"),
+	}
 	parts := doc.Table{Caption: l.Sprintf("What the producers waited for"), TextColumns: 1, Head: append(l.Headings("Fault"), partHeads(l)...)}
 	for i := range run.Faults[:min(len(run.Faults), maxFaultRows)] {
 		f := &run.Faults[i]
@@ -149,8 +152,12 @@ func longestPart(l locale.Language, f *results.Fault) string {
 
 // missingTable lists the acknowledged messages that were missing after a fault.
 func missingTable(l locale.Language, faults []results.Fault) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("Acknowledged before a fault, and missing afterwards"), TextColumns: 2, Collapsed: true,
-		Head: l.Headings("Fault", "Queue", "Offset", "Producer", "Sequence", "Consumed")}
+	t := doc.Table{
+		Caption:     l.Sprintf("Acknowledged before a fault, and missing afterwards"),
+		TextColumns: 2,
+		Collapsed:   true,
+		Head:        l.Headings("Fault", "Queue", "Offset", "Producer", "Sequence", "Consumed"),
+	}
 	for i := range faults {
 		for _, m := range faults[i].Missing {
 			if len(t.Rows) == maxFaultRows {
@@ -174,8 +181,13 @@ func missingTable(l locale.Language, faults []results.Fault) doc.Table {
 
 // stepsTable lists every observed step with its uncertainty.
 func stepsTable(l locale.Language, run *results.Run) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("Steps observed after each fault"), TextColumns: 3, Collapsed: true, PageOnly: true,
-		Head: l.Headings("Fault", "Step", "Observed by", "After", "Uncertainty")}
+	t := doc.Table{
+		Caption:     l.Sprintf("Steps observed after each fault"),
+		TextColumns: 3,
+		Collapsed:   true,
+		PageOnly:    true,
+		Head:        l.Headings("Fault", "Step", "Observed by", "After", "Uncertainty"),
+	}
 	for i := range run.Faults {
 		f := &run.Faults[i]
 		for _, step := range f.Steps {

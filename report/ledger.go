@@ -223,8 +223,11 @@ func violationTable(l locale.Language, all []results.Violation) doc.Table {
 		caption = l.Sprintf("The first %d violations; run.json has %d", maxViolationRows, len(all))
 		all = firstOfEachKind(all, maxViolationRows)
 	}
-	t := doc.Table{Caption: caption, TextColumns: 3,
-		Head: l.Headings("Kind", "Group", "Broker", "Queue", "Offset", "Producer", "Sequence")}
+	t := doc.Table{
+		Caption:     caption,
+		TextColumns: 3,
+		Head:        l.Headings("Kind", "Group", "Broker", "Queue", "Offset", "Producer", "Sequence"),
+	}
 	withEarlier := slices.ContainsFunc(all, func(v results.Violation) bool { return v.Earlier != results.Observation{} })
 	if withEarlier {
 		t.Head = append(t.Head, l.Sprintf("Contradicts"))

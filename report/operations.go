@@ -42,8 +42,13 @@ func groupNames(run *results.Run, name string) []string {
 
 // groupsSection shows the metrics of each group, if there is more than one.
 func groupsSection(l locale.Language, rec *results.Record) *doc.Section {
-	s := &doc.Section{ID: "groups", Title: l.Sprintf("By group"), Brief: true, Lead: []string{
-		l.Sprintf("The same messages as above, by producer group and by consumer group. Latencies count from the intended send time.")}}
+	s := &doc.Section{
+		ID:    "groups",
+		Title: l.Sprintf("By group"),
+		Brief: true,
+		Lead: []string{
+			l.Sprintf("The same messages as above, by producer group and by consumer group. Latencies count from the intended send time.")},
+	}
 	for _, kind := range []struct{ op, caption, planned string }{
 		{results.OpSend, l.Sprintf("Sent, by producer group"), l.Sprintf("Planned")},
 		{results.OpReceive, l.Sprintf("Received, by consumer group"), l.Sprintf("Expected")},
@@ -58,8 +63,11 @@ func groupsSection(l locale.Language, rec *results.Record) *doc.Section {
 
 // groupTables returns the counts and rates of an operation by group, and its latencies.
 func groupTables(l locale.Language, rec *results.Record, op, caption, planned string) []doc.Table {
-	t := doc.Table{Caption: caption, TextColumns: 2,
-		Head: l.Headings("Phase", "Group", "", "Done", "Errors", "Offered/s", "Done/s", "MB/s")}
+	t := doc.Table{
+		Caption:     caption,
+		TextColumns: 2,
+		Head:        l.Headings("Phase", "Group", "", "Done", "Errors", "Offered/s", "Done/s", "MB/s"),
+	}
 	times := latencyTable(l, rec, l.Sprintf("%s: latency", caption), t.Head[1])
 	t.Head[2] = planned
 	times.Collapsed = true
@@ -89,15 +97,29 @@ func prioritiesSection(l locale.Language, rec *results.Record) *doc.Section {
 			}
 		}
 	}
-	return doc.Section{ID: "priorities", Title: l.Sprintf("By priority"), Brief: true, Lead: []string{
-		l.Sprintf("Priorities take effect only while messages wait in the broker. Messages that were never received have no latency.")}}.With(t)
+	return doc.Section{
+		ID:    "priorities",
+		Title: l.Sprintf("By priority"),
+		Brief: true,
+		Lead: []string{
+			l.Sprintf("Priorities take effect only while messages wait in the broker. Messages that were never received have no latency.")},
+	}.With(t)
 }
 
 func replySection(l locale.Language, rec *results.Record) *doc.Section {
-	s := &doc.Section{ID: "replies", Title: l.Sprintf("Requests and replies"), Brief: true, Charts: []string{"reply"}, Lead: []string{
-		l.Sprintf("From the intended time of a request until its reply arrived. This includes both trips through the broker and the work of the consumer that replied.")}}
-	got := doc.Table{Caption: l.Sprintf("Requests"), TextColumns: 1,
-		Head: l.Headings("Phase", "Requested", "Replied", "No reply", "Offered/s", "Replies/s")}
+	s := &doc.Section{
+		ID:     "replies",
+		Title:  l.Sprintf("Requests and replies"),
+		Brief:  true,
+		Charts: []string{"reply"},
+		Lead: []string{
+			l.Sprintf("From the intended time of a request until its reply arrived. This includes both trips through the broker and the work of the consumer that replied.")},
+	}
+	got := doc.Table{
+		Caption:     l.Sprintf("Requests"),
+		TextColumns: 1,
+		Head:        l.Headings("Phase", "Requested", "Replied", "No reply", "Offered/s", "Replies/s"),
+	}
 	lat := latencyTable(l, rec, l.Sprintf("Reply latency, from the intended time of the request"))
 	for _, p := range rec.Run.Phases {
 		if o := present.Operation(p, results.OpReply); o != nil {
@@ -111,8 +133,14 @@ func replySection(l locale.Language, rec *results.Record) *doc.Section {
 
 func deliverySection(g runReport) *doc.Section {
 	l, run := g.Lang, &g.Run
-	s := &doc.Section{ID: "delivery", Title: l.Sprintf("Precision of delayed messages"), Brief: true, Charts: []string{"delivery"}, Lead: []string{
-		l.Sprintf("Lateness is the time from when a message was due until the consumer received it. Early messages are counted separately and excluded from the percentiles.")}}
+	s := &doc.Section{
+		ID:     "delivery",
+		Title:  l.Sprintf("Precision of delayed messages"),
+		Brief:  true,
+		Charts: []string{"delivery"},
+		Lead: []string{
+			l.Sprintf("Lateness is the time from when a message was due until the consumer received it. Early messages are counted separately and excluded from the percentiles.")},
+	}
 	t := doc.Table{Caption: l.Sprintf("Delayed messages"), TextColumns: 2, Head: l.Headings("Phase", "Group", "Delivered", "Early")}
 	late := latencyTable(l, g.Record, l.Sprintf("How late messages were delivered"), t.Head[1])
 	known := !run.CannotTellEarly()
@@ -149,8 +177,11 @@ func deliverySection(g runReport) *doc.Section {
 func countEarly(o *results.Operation) int64 { return max(o.NegativeTime, o.Count-o.Latency.Count, 0) }
 
 func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
-	t := doc.Table{Caption: l.Sprintf("Backlogs at the start of a phase"), TextColumns: 1,
-		Head: l.Headings("Phase", "Backlog", "Caught up", "Received", "Drained/s", "Sent/s")}
+	t := doc.Table{
+		Caption:     l.Sprintf("Backlogs at the start of a phase"),
+		TextColumns: 1,
+		Head:        l.Headings("Phase", "Backlog", "Caught up", "Received", "Drained/s", "Sent/s"),
+	}
 	for _, p := range run.Phases {
 		c := p.CatchUp
 		if c == nil {
@@ -166,8 +197,14 @@ func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 		}
 		t.AddIf(c.Millis < 0, phaseName(l, p), doc.Count(c.Backlog), after, doc.Count(c.Received), ratePerSecond(c.Rate), sent)
 	}
-	return doc.Section{ID: "catch-up", Title: l.Sprintf("Catching up"), Brief: true, Charts: []string{"backlog"}, Lead: []string{
-		l.Sprintf("The backlog counts the messages that were acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers needed for it. The drain rate is that of the slowest group. It counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain rate minus the send rate.")}}.With(t)
+	return doc.Section{
+		ID:     "catch-up",
+		Title:  l.Sprintf("Catching up"),
+		Brief:  true,
+		Charts: []string{"backlog"},
+		Lead: []string{
+			l.Sprintf("The backlog counts the messages that were acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers needed for it. The drain rate is that of the slowest group. It counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain rate minus the send rate.")},
+	}.With(t)
 }
 
 // knowsPlanned reports whether o.Planned is known. It is not for a group whose filter only the broker can evaluate.
@@ -192,8 +229,11 @@ func phaseName(l locale.Language, p results.Phase) string {
 func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	run := &rec.Run
 	s := &doc.Section{ID: "phases", Title: l.Sprintf("Phases"), Brief: true, Charts: []string{"rate", "latency", "throughput", "errors"}}
-	sent := doc.Table{Caption: l.Sprintf("Sent"), TextColumns: 1,
-		Head: l.Headings("Phase", "Planned", "Acked", "Errors", "Offered/s", "Acked/s", "MB/s")}
+	sent := doc.Table{
+		Caption:     l.Sprintf("Sent"),
+		TextColumns: 1,
+		Head:        l.Headings("Phase", "Planned", "Acked", "Errors", "Offered/s", "Acked/s", "MB/s"),
+	}
 	intended := latencyTable(l, rec, l.Sprintf("Send latency, from the intended time"))
 	service := latencyTable(l, rec, l.Sprintf("Send service time (from the actual call)"))
 	failed := latencyTable(l, rec, l.Sprintf("Latency of sends with an error"))
@@ -275,8 +315,11 @@ func percentileColumns(rec *results.Record, before int) []string {
 // latencyTable returns a table whose rows are named by the phase and by further columns.
 func latencyTable(l locale.Language, rec *results.Record, caption string, further ...string) doc.Table {
 	head := append(l.Headings("Phase"), further...)
-	return doc.Table{Caption: caption, TextColumns: len(head),
-		Head: slices.Concat(head, percentileColumns(rec, len(head)), l.Headings("Max", "Mean"))}
+	return doc.Table{
+		Caption:     caption,
+		TextColumns: len(head),
+		Head:        slices.Concat(head, percentileColumns(rec, len(head)), l.Headings("Max", "Mean")),
+	}
 }
 
 // addLatency adds a row to a latencyTable, after the cells that name it. Only the first value that errors have
@@ -297,8 +340,11 @@ func addLatency(l locale.Language, rec *results.Record, t *doc.Table, op string,
 func endToEndSection(l locale.Language, rec *results.Record) *doc.Section {
 	run := &rec.Run
 	s := &doc.Section{ID: "end-to-end", Title: l.Sprintf("End to end"), Brief: true, Charts: []string{"end-to-end", "lag"}}
-	got := doc.Table{Caption: l.Sprintf("Received"), TextColumns: 1,
-		Head: l.Headings("Phase", "Expected", "Received", "Not received", "Offered/s", "Received/s", "MB/s")}
+	got := doc.Table{
+		Caption:     l.Sprintf("Received"),
+		TextColumns: 1,
+		Head:        l.Headings("Phase", "Expected", "Received", "Not received", "Offered/s", "Received/s", "MB/s"),
+	}
 	lat := latencyTable(l, rec, l.Sprintf("From the intended send time to the consumer"))
 	for _, p := range run.Phases {
 		if o := present.Operation(p, results.OpReceive); o != nil {
@@ -322,8 +368,12 @@ func percentileSection(g runReport) *doc.Section {
 	if len(g.distributions()) == 0 {
 		return nil
 	}
-	return &doc.Section{ID: "percentiles", Title: g.Lang.Sprintf("Latency distribution"),
-		Charts: []string{"percentiles", "histogram", "heatmap-send", "heatmap-end-to-end"}, Lead: []string{
+	return &doc.Section{
+		ID:     "percentiles",
+		Title:  g.Lang.Sprintf("Latency distribution"),
+		Charts: []string{"percentiles", "histogram", "heatmap-send", "heatmap-end-to-end"},
+		Lead: []string{
 			g.Lang.Sprintf(
-				"The axis is logarithmic in the tail, so each additional nine is equally wide. Where the latency from the intended time rises above the service time, messages waited before they were sent.")}}
+				"The axis is logarithmic in the tail, so each additional nine is equally wide. Where the latency from the intended time rises above the service time, messages waited before they were sent.")},
+	}
 }

@@ -61,13 +61,22 @@ func outagesSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Outages) == 0 {
 		return nil
 	}
-	return &doc.Section{ID: "outages", Title: l.Sprintf("Outages"), Brief: true, Tables: []doc.Table{*outageTable(l, run)}, Lead: []string{
-		l.Sprintf("In an outage, a broker served none of the workload's producers, or delivered nothing to a consumer group that was waiting. Its start and its end are each uncertain by the resolution, which a higher rate improves. Missing messages were acknowledged, and in no queue after the run.")}}
+	return &doc.Section{
+		ID:     "outages",
+		Title:  l.Sprintf("Outages"),
+		Brief:  true,
+		Tables: []doc.Table{*outageTable(l, run)},
+		Lead: []string{
+			l.Sprintf("In an outage, a broker served none of the workload's producers, or delivered nothing to a consumer group that was waiting. Its start and its end are each uncertain by the resolution, which a higher rate improves. Missing messages were acknowledged, and in no queue after the run.")},
+	}
 }
 
 func outageTable(l locale.Language, run *results.Run) *doc.Table {
-	t := &doc.Table{Caption: l.Sprintf("Outages by broker"), TextColumns: 3,
-		Head: l.Headings("Outage for", "Broker", "Fault", "At", "Duration", "Resolution", "Missing")}
+	t := &doc.Table{
+		Caption:     l.Sprintf("Outages by broker"),
+		TextColumns: 3,
+		Head:        l.Headings("Outage for", "Broker", "Fault", "At", "Duration", "Resolution", "Missing"),
+	}
 	if len(run.Outages) > maxFaultRows {
 		t.Caption = l.Sprintf("Outages by broker (the worst %d; run.json has more)", maxFaultRows)
 	}

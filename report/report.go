@@ -101,11 +101,15 @@ func newDocument(g runReport) *doc.Document {
 	reasons := append(run.Verdict.Messages(), run.ExplainNegativeTimes()...)
 	reasons = slices.Insert(reasons, min(1, len(reasons)), run.ExplainSendErrors()...) // the page folds all but the first two
 	v := &doc.Document{
-		Lang: l, Kind: l.Sprintf("rmqbench report"),
-		Title: present.RunTitle(l, run),
-		Facts: headFacts(l, run), Reasons: l.Sentences(reasons),
-		Headlines: headlines(l, rec), Findings: present.Findings(l, run.Diagnosis.Findings), Charts: lead.charts,
-		Footer: l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),
+		Lang:      l,
+		Kind:      l.Sprintf("rmqbench report"),
+		Title:     present.RunTitle(l, run),
+		Facts:     headFacts(l, run),
+		Reasons:   l.Sentences(reasons),
+		Headlines: headlines(l, rec),
+		Findings:  present.Findings(l, run.Diagnosis.Findings),
+		Charts:    lead.charts,
+		Footer:    l.Sprintf("The metrics are in run.json, and the histograms in the *.hlog files next to this page."),
 	}
 	verdict := VerdictOf(run, l)
 	v.Status = verdict.Style

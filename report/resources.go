@@ -13,8 +13,13 @@ import (
 
 func generatorSection(l locale.Language, run *results.Run) *doc.Section {
 	g := run.Generator
-	s := &doc.Section{ID: "generator", Title: l.Sprintf("Generator"), Brief: true, Lead: []string{
-		l.Sprintf("How accurately the generator followed its schedule. Lateness is the time of the actual call minus the intended time. Latencies from the intended time include it.")}}
+	s := &doc.Section{
+		ID:    "generator",
+		Title: l.Sprintf("Generator"),
+		Brief: true,
+		Lead: []string{
+			l.Sprintf("How accurately the generator followed its schedule. Lateness is the time of the actual call minus the intended time. Latencies from the intended time include it.")},
+	}
 	t := doc.Table{Caption: l.Sprintf("Lateness of sends"), TextColumns: 1, Head: l.Headings("Samples", "p50", "p90", "p99", "p99.9", "Max")}
 	if late := g.Lateness; late.Count > 0 {
 		t.Add(doc.Count(late.Count), present.OptionalMicros(late.P50), present.OptionalMicros(late.P90),
@@ -67,8 +72,11 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 	if len(run.Nodes) == 0 {
 		return s
 	}
-	t := doc.Table{Caption: l.Sprintf("Resource usage"), TextColumns: 1,
-		Head: l.Headings("Node", "CPU time", "CPU per message", "Anonymous RSS", "Peak", "Mapped files")}
+	t := doc.Table{
+		Caption:     l.Sprintf("Resource usage"),
+		TextColumns: 1,
+		Head:        l.Headings("Node", "CPU time", "CPU per message", "Anonymous RSS", "Peak", "Mapped files"),
+	}
 	where := doc.Table{Caption: l.Sprintf("Nodes"), TextColumns: 4, Head: l.Headings("Node", "Role", "Address", "Version")}
 	for _, n := range run.Nodes {
 		micros, known := rec.CPUPerMessage(n.Name)
@@ -94,8 +102,11 @@ func isMonitored(n *results.Node) bool {
 }
 
 func replicationTable(l locale.Language, brokers []results.Replication) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("Replication lag: commit log that a slave had not acknowledged"), TextColumns: 1,
-		Head: l.Headings("Broker", "Samples", "p50", "p99", "Max", "Catch-up after an outage")}
+	t := doc.Table{
+		Caption:     l.Sprintf("Replication lag: commit log that a slave had not acknowledged"),
+		TextColumns: 1,
+		Head:        l.Headings("Broker", "Samples", "p50", "p99", "Max", "Catch-up after an outage"),
+	}
 	for _, b := range brokers {
 		back := doc.NoValue
 		if c := b.CaughtUp; c != nil {
@@ -112,8 +123,11 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 	if len(run.Generators) == 0 {
 		return nil
 	}
-	t := doc.Table{Caption: l.Sprintf("Clocks and load"), TextColumns: 2,
-		Head: l.Headings("Generator", "Host", "Clock offset", "Drift", "Lateness p99", "CPU time")}
+	t := doc.Table{
+		Caption:     l.Sprintf("Clocks and load"),
+		TextColumns: 2,
+		Head:        l.Headings("Generator", "Host", "Clock offset", "Drift", "Lateness p99", "CPU time"),
+	}
 	for _, g := range run.Generators {
 		offset := doc.Number(locale.Micros(g.ClockOffsetMicros)+" ± "+locale.Micros(g.ClockUncertaintyMicros), float64(g.ClockOffsetMicros))
 		usage := cmp.Or(g.Usage, &results.Generator{})
@@ -121,10 +135,16 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 		t.Add(strconv.Itoa(g.Index), present.OrUnknown(l, g.Host), offset.If(g.ClockUncertaintyMicros > 0),
 			present.OptionalMicros(g.ClockDriftMicros), present.OptionalMicros(usage.Lateness.P99), cpu)
 	}
-	return &doc.Section{ID: "generators", Title: l.Sprintf("Generators"), Brief: true, Tables: []doc.Table{t}, Lead: []string{
-		l.Sprintf("These generators shared the load. Offsets are from the coordinator's clock, and the drift is their change during the run."),
-		l.Sprintf("End-to-end latency is corrected by the offsets. Between two generators, their uncertainties and drifts remain as an error."),
-	}}
+	return &doc.Section{
+		ID:     "generators",
+		Title:  l.Sprintf("Generators"),
+		Brief:  true,
+		Tables: []doc.Table{t},
+		Lead: []string{
+			l.Sprintf("These generators shared the load. Offsets are from the coordinator's clock, and the drift is their change during the run."),
+			l.Sprintf("End-to-end latency is corrected by the offsets. Between two generators, their uncertainties and drifts remain as an error."),
+		},
+	}
 }
 
 func limitsSection(l locale.Language, run *results.Run) *doc.Section {

@@ -109,11 +109,18 @@ func sendHeadlines(l locale.Language, p results.Phase, o *results.Operation) (la
 	}
 	if o.IsOneWay() {
 		return doc.Headline{Label: l.Sprintf("p99 send latency"), Value: locale.None, Note: l.Sprintf("one-way sends are not acknowledged")},
-			doc.Headline{Label: l.Sprintf("Sent one-way"), Value: locale.Rate(results.PerSecond(o.OneWay, p.Length())), Bad: o.Failures() > 0,
-				Note: l.Sprintf("of %s offered in %s", locale.Rate(present.OfferedRate(p, o)), locale.Clean(p.Name))}
+			doc.Headline{
+				Label: l.Sprintf("Sent one-way"),
+				Value: locale.Rate(results.PerSecond(o.OneWay, p.Length())),
+				Bad:   o.Failures() > 0,
+				Note:  l.Sprintf("of %s offered in %s", locale.Rate(present.OfferedRate(p, o)), locale.Clean(p.Name)),
+			}
 	}
-	latency = doc.Headline{Label: l.Sprintf("p99 send latency"), Value: present.Latency(l, o.Name, &o.Latency, "p99").Text,
-		Note: l.Sprintf("busiest phase, %s, from the intended time", locale.Clean(p.Name))}
+	latency = doc.Headline{
+		Label: l.Sprintf("p99 send latency"),
+		Value: present.Latency(l, o.Name, &o.Latency, "p99").Text,
+		Note:  l.Sprintf("busiest phase, %s, from the intended time", locale.Clean(p.Name)),
+	}
 	switch {
 	case o.Latency.AmongFailures("p99"):
 		share := float64(o.Latency.Failed) / float64(o.Latency.Failed+o.Latency.Count)
@@ -127,8 +134,12 @@ func sendHeadlines(l locale.Language, p results.Phase, o *results.Operation) (la
 		latency.Note += l.Sprintf("; service time %s", present.OptionalMicros(o.ServiceTime.P99))
 	}
 	want := present.OfferedRate(p, o) - results.PerSecond(o.OneWay, p.Length())
-	rate = doc.Headline{Label: l.Sprintf("Acknowledged rate"), Value: locale.Rate(o.Rate), Bad: o.Rate < 0.95*want,
-		Note: l.Sprintf("of %s offered in %s", locale.Rate(want), locale.Clean(p.Name))}
+	rate = doc.Headline{
+		Label: l.Sprintf("Acknowledged rate"),
+		Value: locale.Rate(o.Rate),
+		Bad:   o.Rate < 0.95*want,
+		Note:  l.Sprintf("of %s offered in %s", locale.Rate(want), locale.Clean(p.Name)),
+	}
 	if p.Closed && !rate.Bad { // a closed loop offers what the target takes
 		rate.Note = l.Sprintf("throughput of %s (closed loop)", locale.Clean(p.Name))
 	} else if want > 0 {

@@ -109,7 +109,10 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 			}
 			if b.Metric(m.Name) == nil {
 				b.Metrics = append(b.Metrics, BaselineMetric{
-					Name: m.Name, Unit: m.Unit, Better: cmp.Or(m.Better, Higher).String(), Values: make([]*float64, len(recs)),
+					Name:   m.Name,
+					Unit:   m.Unit,
+					Better: cmp.Or(m.Better, Higher).String(),
+					Values: make([]*float64, len(recs)),
 				})
 			}
 			b.Metric(m.Name).Values[i] = new(roundSignificant(m.Value))

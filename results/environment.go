@@ -80,7 +80,8 @@ func probe(root fs.FS, path string) Environment {
 		Disk:        diskOf(root, on),
 		HugePages:   selectedOption(firstLine(root, "sys/kernel/mm/transparent_hugepage/enabled")),
 		SwapBytes:   meminfoBytes(root, "SwapTotal"),
-		CPULimit:    cpus, MemoryLimit: memory,
+		CPULimit:    cpus,
+		MemoryLimit: memory,
 	}
 }
 

@@ -70,14 +70,25 @@ func (o Outage) BrokerName() i18n.Message {
 // BeginEvent announces an outage that still lasts.
 func (o Outage) BeginEvent() LiveEvent {
 	o.Millis = 0 // the length so far would only say when the outage was noticed
-	return LiveEvent{AtMillis: o.AtMillis, Kind: LiveOutage, Subject: o.Clients, Detail: &o,
-		Message: i18n.Coded("outage.begun", "%s are not being served by %s", i18n.Term(o.Clients), o.BrokerName())}
+	return LiveEvent{
+		AtMillis: o.AtMillis,
+		Kind:     LiveOutage,
+		Subject:  o.Clients,
+		Detail:   &o,
+		Message:  i18n.Coded("outage.begun", "%s are not being served by %s", i18n.Term(o.Clients), o.BrokerName()),
+	}
 }
 
 // EndEvent announces the end of an outage.
 func (o Outage) EndEvent() LiveEvent {
-	return LiveEvent{AtMillis: o.EndMillis(), Kind: LiveServed, Subject: o.Clients, Outage: o.Millis, Detail: &o,
-		Message: i18n.Coded("outage.ended", "%s are served again by %s after an outage of %s", i18n.Term(o.Clients), o.BrokerName(), o.Length())}
+	return LiveEvent{
+		AtMillis: o.EndMillis(),
+		Kind:     LiveServed,
+		Subject:  o.Clients,
+		Outage:   o.Millis,
+		Detail:   &o,
+		Message:  i18n.Coded("outage.ended", "%s are served again by %s after an outage of %s", i18n.Term(o.Clients), o.BrokerName(), o.Length()),
+	}
 }
 
 // IsWorse reports whether o is worse than another outage: it did not end and the other did, or else it is longer.

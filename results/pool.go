@@ -213,7 +213,10 @@ func (a Latency) Plus(b Latency) Latency {
 	}
 	n := a.Count + b.Count
 	return Latency{
-		Count: n, Failed: a.Failed + b.Failed, Min: min(a.Min, b.Min), Max: max(a.Max, b.Max),
-		Mean: (a.Mean*float64(a.Count) + b.Mean*float64(b.Count)) / float64(max(1, n)),
+		Count:  n,
+		Failed: a.Failed + b.Failed,
+		Min:    min(a.Min, b.Min),
+		Max:    max(a.Max, b.Max),
+		Mean:   (a.Mean*float64(a.Count) + b.Mean*float64(b.Count)) / float64(max(1, n)),
 	}
 }

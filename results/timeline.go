@@ -108,8 +108,12 @@ func JoinPoints(part []Point) Point {
 	}
 	last := part[len(part)-1]
 	sum := Point{
-		EndMillis: last.EndMillis, SpanMillis: last.EndMillis - part[0].EndMillis + part[0].SpanMillis, Phase: last.Phase,
-		Ops: map[string]OpPoint{}, Lag: map[string]int64{}, Nodes: map[string]NodePoint{},
+		EndMillis:  last.EndMillis,
+		SpanMillis: last.EndMillis - part[0].EndMillis + part[0].SpanMillis,
+		Phase:      last.Phase,
+		Ops:        map[string]OpPoint{},
+		Lag:        map[string]int64{},
+		Nodes:      map[string]NodePoint{},
 	}
 	for i := range part {
 		p := &part[i]
@@ -118,8 +122,11 @@ func JoinPoints(part []Point) Point {
 		for name, n := range p.Nodes {
 			s := sum.Nodes[name]
 			sum.Nodes[name] = NodePoint{
-				CPU: s.CPU + n.CPU*share, RSSBytes: max(s.RSSBytes, n.RSSBytes), AnonBytes: max(s.AnonBytes, n.AnonBytes),
-				ReadBytes: s.ReadBytes + n.ReadBytes, WriteBytes: s.WriteBytes + n.WriteBytes,
+				CPU:        s.CPU + n.CPU*share,
+				RSSBytes:   max(s.RSSBytes, n.RSSBytes),
+				AnonBytes:  max(s.AnonBytes, n.AnonBytes),
+				ReadBytes:  s.ReadBytes + n.ReadBytes,
+				WriteBytes: s.WriteBytes + n.WriteBytes,
 			}
 		}
 		sum.Backlog = max(sum.Backlog, p.Backlog)
@@ -147,8 +154,12 @@ func (p *Point) Add(other *Point) {
 	other.EachOp(func(broker, name string, op OpPoint) {
 		s := p.OpsAt(broker)[name]
 		p.SetOp(broker, name, OpPoint{
-			Planned: s.Planned + op.Planned, Count: s.Count + op.Count, Errors: s.Errors + op.Errors, Bytes: s.Bytes + op.Bytes,
-			Max: max(s.Max, op.Max), OneWay: s.OneWay + op.OneWay,
+			Planned: s.Planned + op.Planned,
+			Count:   s.Count + op.Count,
+			Errors:  s.Errors + op.Errors,
+			Bytes:   s.Bytes + op.Bytes,
+			Max:     max(s.Max, op.Max),
+			OneWay:  s.OneWay + op.OneWay,
 		})
 	})
 }

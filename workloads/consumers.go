@@ -24,7 +24,8 @@ func (d *decoder) readConsumer(name, path string, n *node) Consumer {
 		mode = Pop
 	}
 	c := Consumer{
-		Name: name, Topic: topic,
+		Name:         name,
+		Topic:        topic,
 		Members:      o.integer("members", 1, 0, maxInstances),
 		Mode:         Mode(o.word("mode", string(mode), choices("consumer", "mode")...)),
 		Broadcast:    o.flag("broadcast", false),

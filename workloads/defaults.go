@@ -35,7 +35,12 @@ func (d *decoder) addDefaultThresholds() {
 		isChecked := func(a Arrivals) bool { return !p.LimitsErrors(phase.Name, a.Producer, "") }
 		if !phase.Warmup && slices.ContainsFunc(phase.Arrivals, isChecked) {
 			p.addDefault(Threshold{
-				Text: "send.errorRate <= 1%", Op: results.OpSend, Metric: "errorRate", Cmp: "<=", Value: DefaultErrorRate, Unit: "ratio",
+				Text:   "send.errorRate <= 1%",
+				Op:     results.OpSend,
+				Metric: "errorRate",
+				Cmp:    "<=",
+				Value:  DefaultErrorRate,
+				Unit:   "ratio",
 			})
 		}
 	}

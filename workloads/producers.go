@@ -31,7 +31,8 @@ func (d *decoder) readProducers(o *object) {
 func (d *decoder) readProducer(name, path string, n *node) Producer {
 	o := d.object(n, path, i18n.Sprintf("producer group %s", quote(name)), "producer")
 	p := Producer{
-		Name: name, Topic: d.readGroupTopic(o),
+		Name:        name,
+		Topic:       d.readGroupTopic(o),
 		Count:       o.integer("count", 1, 1, maxInstances),
 		Timeout:     o.duration("timeout", defaultTimeout, time.Millisecond, maxTimeout),
 		Size:        d.readDist(o, "size", sizes, Dist{Kind: DistFixed, A: defaultSize}, MinSize, MaxSize),

@@ -33,41 +33,65 @@ type unit struct {
 
 // The measures of the language. Their base units are bytes, microseconds, per second and fractions of one.
 var (
-	sizes = measure{name: i18n.Sprintf("a size"), example: i18n.Sprintf("`1KiB` or `200B`"), defaultUnit: "B", units: []unit{
-		{"B", 1, []string{"b", "byte", "bytes"}},
-		{"KiB", 1 << 10, []string{"k", "kib", "ki"}},
-		{"MiB", 1 << 20, []string{"m", "mib", "mi"}},
-		{"GiB", 1 << 30, []string{"g", "gib", "gi"}},
-		{"KB", 1e3, []string{"kb"}},
-		{"MB", 1e6, []string{"mb"}},
-	}}
-	times = measure{name: i18n.Sprintf("a time"), example: i18n.Sprintf("`5s`, `200us` or `1m30s`"), defaultUnit: "s",
-		compound: true, units: []unit{
+	sizes = measure{
+		name:        i18n.Sprintf("a size"),
+		example:     i18n.Sprintf("`1KiB` or `200B`"),
+		defaultUnit: "B",
+		units: []unit{
+			{"B", 1, []string{"b", "byte", "bytes"}},
+			{"KiB", 1 << 10, []string{"k", "kib", "ki"}},
+			{"MiB", 1 << 20, []string{"m", "mib", "mi"}},
+			{"GiB", 1 << 30, []string{"g", "gib", "gi"}},
+			{"KB", 1e3, []string{"kb"}},
+			{"MB", 1e6, []string{"mb"}},
+		},
+	}
+	times = measure{
+		name:        i18n.Sprintf("a time"),
+		example:     i18n.Sprintf("`5s`, `200us` or `1m30s`"),
+		defaultUnit: "s",
+		compound:    true,
+		units: []unit{
 			{"ns", -1e3, []string{"nanos", "nanoseconds"}},
 			{"us", 1, []string{"µs", "μs", "usec", "micros", "microseconds"}},
 			{"ms", 1e3, []string{"msec", "millis", "milliseconds"}},
 			{"s", 1e6, []string{"sec", "secs", "second", "seconds"}},
 			{"m", 60e6, []string{"min", "mins", "minute", "minutes"}},
 			{"h", 3600e6, []string{"hr", "hour", "hours"}},
-		}}
-	rates = measure{name: i18n.Sprintf("a rate"), example: i18n.Plain("`2000/s`"), defaultUnit: "/s", units: []unit{
-		{"/s", 1, []string{"/sec", "/second", "ps", "tps", "qps", "msg/s", "msgs/s", "messages/s", "mps", "ops", "s", "hz"}},
-		{"/m", -60, []string{"/min", "/minute", "rpm"}},
-		{"/h", -3600, []string{"/hour"}},
-		{"k/s", 1e3, []string{"k", "k/sec", "ktps"}},
-	}}
-	byteRates = measure{name: i18n.Sprintf("a byte rate"), example: i18n.Plain("`20MB/s`"), defaultUnit: "MB/s", units: []unit{
-		{"B/s", 1, nil},
-		{"KB/s", 1e3, []string{"kb/s", "kb"}},
-		{"MB/s", 1e6, []string{"mb/s", "mb", "/s"}},
-		{"GB/s", 1e9, []string{"gb/s", "gb"}},
-		{"KiB/s", 1 << 10, []string{"kib/s", "kib"}},
-		{"MiB/s", 1 << 20, []string{"mib/s", "mib"}},
-	}}
-	shares = measure{name: i18n.Sprintf("a share"), example: i18n.Sprintf("`0.1%%` or `0.001`"), units: []unit{
-		{"", 1, nil},
-		{"%", -100, []string{"percent", "pct"}},
-	}}
+		},
+	}
+	rates = measure{
+		name:        i18n.Sprintf("a rate"),
+		example:     i18n.Plain("`2000/s`"),
+		defaultUnit: "/s",
+		units: []unit{
+			{"/s", 1, []string{"/sec", "/second", "ps", "tps", "qps", "msg/s", "msgs/s", "messages/s", "mps", "ops", "s", "hz"}},
+			{"/m", -60, []string{"/min", "/minute", "rpm"}},
+			{"/h", -3600, []string{"/hour"}},
+			{"k/s", 1e3, []string{"k", "k/sec", "ktps"}},
+		},
+	}
+	byteRates = measure{
+		name:        i18n.Sprintf("a byte rate"),
+		example:     i18n.Plain("`20MB/s`"),
+		defaultUnit: "MB/s",
+		units: []unit{
+			{"B/s", 1, nil},
+			{"KB/s", 1e3, []string{"kb/s", "kb"}},
+			{"MB/s", 1e6, []string{"mb/s", "mb", "/s"}},
+			{"GB/s", 1e9, []string{"gb/s", "gb"}},
+			{"KiB/s", 1 << 10, []string{"kib/s", "kib"}},
+			{"MiB/s", 1 << 20, []string{"mib/s", "mib"}},
+		},
+	}
+	shares = measure{
+		name:    i18n.Sprintf("a share"),
+		example: i18n.Sprintf("`0.1%%` or `0.001`"),
+		units: []unit{
+			{"", 1, nil},
+			{"%", -100, []string{"percent", "pct"}},
+		},
+	}
 	numbers = measure{name: i18n.Sprintf("a number"), example: i18n.Plain("`8`"), units: []unit{{"", 1, nil}}}
 )
 

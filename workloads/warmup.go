@@ -46,8 +46,11 @@ func (p *Plan) busiestArrivals() []Arrivals {
 	for _, ph := range p.Phases {
 		for _, a := range ph.Arrivals {
 			if a.Process != Closed {
-				a = Arrivals{Producer: a.Producer, Process: Constant,
-					Rate: []RatePoint{{PerSecond: a.Planned(ph.Duration) / ph.Duration.Seconds()}}}
+				a = Arrivals{
+					Producer: a.Producer,
+					Process:  Constant,
+					Rate:     []RatePoint{{PerSecond: a.Planned(ph.Duration) / ph.Duration.Seconds()}},
+				}
 			}
 			i := slices.IndexFunc(all, func(b Arrivals) bool { return b.Producer == a.Producer })
 			switch {

@@ -34,51 +34,102 @@ var (
 )
 
 var userCommands = []command{
-	{name: "createUser", summary: "create a user", flags: slices.Concat(brokerOrAllFlags, flags{
-		usernameFlag, {"p", "password", "the user's password, the secret key of clients", required}, userTypeFlag,
-	}), run: putUserCommand("create", admin.Client.CreateUser)},
-	{name: "updateUser", summary: "change a user; omitted settings are kept", flags: slices.Concat(brokerOrAllFlags, flags{
-		usernameFlag, {"p", "password", "another password", anyOf}, {"t", "userType", userTypeFlag.usage, anyOf},
-		{"s", "userStatus", "enable or disable", anyOf},
-	}), run: putUserCommand("update", admin.Client.UpdateUser)},
+	{
+		name:    "createUser",
+		summary: "create a user",
+		flags: slices.Concat(brokerOrAllFlags, flags{
+			usernameFlag, {"p", "password", "the user's password, the secret key of clients", required}, userTypeFlag,
+		}),
+		run: putUserCommand("create", admin.Client.CreateUser),
+	},
+	{
+		name:    "updateUser",
+		summary: "change a user; omitted settings are kept",
+		flags: slices.Concat(brokerOrAllFlags, flags{
+			usernameFlag, {"p", "password", "another password", anyOf}, {"t", "userType", userTypeFlag.usage, anyOf},
+			{"s", "userStatus", "enable or disable", anyOf},
+		}),
+		run: putUserCommand("update", admin.Client.UpdateUser),
+	},
 	{name: "deleteUser", summary: "delete a user with the access control list", flags: slices.Concat(brokerOrAllFlags, flags{usernameFlag}), run: deleteUser},
 	{name: "getUser", summary: "show a user, with the password", flags: slices.Concat(brokerOrMastersFlags, flags{{"u", "username", "name of the user", 0}}), run: getUser},
-	{name: "listUser", summary: "show users, with their passwords", flags: slices.Concat(brokerOrMastersFlags, flags{
-		{"f", "filter", "only names that contain this text", 0},
-	}), run: listUser},
-	{name: "copyUser", summary: "copy users from one broker to another", flags: slices.Concat(copyFlags, flags{
-		{"u", "usernames", "only these, separated by commas", 0},
-	}), run: copyUser},
+	{
+		name:    "listUser",
+		summary: "show users, with their passwords",
+		flags: slices.Concat(brokerOrMastersFlags, flags{
+			{"f", "filter", "only names that contain this text", 0},
+		}),
+		run: listUser,
+	},
+	{
+		name:    "copyUser",
+		summary: "copy users from one broker to another",
+		flags: slices.Concat(copyFlags, flags{
+			{"u", "usernames", "only these, separated by commas", 0},
+		}),
+		run: copyUser,
+	},
 	{name: "createAcl", summary: "add entries to the access control list of a user", flags: aclFlags, run: putACLCommand("create", admin.Client.CreateACL)},
 	{name: "updateAcl", summary: "replace the entries of a user for these resources", flags: aclFlags, run: putACLCommand("update", admin.Client.UpdateACL)},
-	{name: "deleteAcl", summary: "delete the access control list of a user, or its entries for some resources", flags: slices.Concat(brokerOrAllFlags, flags{
-		subjectFlag, {"r", "resources", "only the rules on these resources, separated by commas", 0},
-	}), run: deleteACL},
+	{
+		name:    "deleteAcl",
+		summary: "delete the access control list of a user, or its entries for some resources",
+		flags: slices.Concat(brokerOrAllFlags, flags{
+			subjectFlag, {"r", "resources", "only the rules on these resources, separated by commas", 0},
+		}),
+		run: deleteACL,
+	},
 	{name: "getAcl", summary: "show the access control list of a user", flags: slices.Concat(brokerOrMastersFlags, flags{{"s", "subject", "the user, as User:NAME", 0}}), run: getACL},
-	{name: "listAcl", summary: "show access control lists", flags: slices.Concat(brokerOrMastersFlags, flags{
-		{"s", "subject", "only subjects that contain this text", 0},
-		{"r", "resource", "only resources that contain this text", 0},
-	}), run: listACL},
-	{name: "copyAcl", summary: "copy access control lists from one broker to another", flags: slices.Concat(copyFlags, flags{
-		{"s", "subjects", "only of these, separated by commas", 0},
-	}), run: copyACL},
-	{name: "updateAclConfig", summary: "create or change an account of brokers with aclEnable, up to RocketMQ 5.3.2", flags: slices.Concat(brokerOrAllFlags, flags{
-		{"a", "accessKey", "name of the account", required},
-		{"s", "secretKey", "its password", required},
-		{"w", "whiteRemoteAddress", "addresses from which it needs no signature", 0},
-		{"i", "defaultTopicPerm", "for topics that are not named: DENY, PUB, SUB or PUB|SUB", 0},
-		{"u", "defaultGroupPerm", "the same for groups", 0},
-		{"t", "topicPerms", "permissions for topics, such as a=DENY,b=SUB", 0},
-		{"g", "groupPerms", "permissions for groups", 0},
-		{"m", "admin", "true: it may do everything", boolValue},
-	}), run: updateACLConfig},
-	{name: "deleteAclConfig", alias: "deleteAccessConfig", summary: "delete an account of brokers with aclEnable, up to RocketMQ 5.3.2", flags: slices.Concat(brokerOrAllFlags, flags{
-		{"a", "accessKey", "name of the account", required},
-	}), run: deleteACLConfig},
-	{name: "updateGlobalWhiteAddr", summary: "set the addresses from which brokers with aclEnable accept requests without a signature", flags: slices.Concat(brokerOrAllFlags, flags{
-		{"g", "globalWhiteRemoteAddresses", "addresses, separated by commas, such as 10.10.103.*", required},
-		{"p", "aclFileFullPath", "the file of the broker to write them to", 0},
-	}), run: updateGlobalWhiteAddr},
+	{
+		name:    "listAcl",
+		summary: "show access control lists",
+		flags: slices.Concat(brokerOrMastersFlags, flags{
+			{"s", "subject", "only subjects that contain this text", 0},
+			{"r", "resource", "only resources that contain this text", 0},
+		}),
+		run: listACL,
+	},
+	{
+		name:    "copyAcl",
+		summary: "copy access control lists from one broker to another",
+		flags: slices.Concat(copyFlags, flags{
+			{"s", "subjects", "only of these, separated by commas", 0},
+		}),
+		run: copyACL,
+	},
+	{
+		name:    "updateAclConfig",
+		summary: "create or change an account of brokers with aclEnable, up to RocketMQ 5.3.2",
+		flags: slices.Concat(brokerOrAllFlags, flags{
+			{"a", "accessKey", "name of the account", required},
+			{"s", "secretKey", "its password", required},
+			{"w", "whiteRemoteAddress", "addresses from which it needs no signature", 0},
+			{"i", "defaultTopicPerm", "for topics that are not named: DENY, PUB, SUB or PUB|SUB", 0},
+			{"u", "defaultGroupPerm", "the same for groups", 0},
+			{"t", "topicPerms", "permissions for topics, such as a=DENY,b=SUB", 0},
+			{"g", "groupPerms", "permissions for groups", 0},
+			{"m", "admin", "true: it may do everything", boolValue},
+		}),
+		run: updateACLConfig,
+	},
+	{
+		name:    "deleteAclConfig",
+		alias:   "deleteAccessConfig",
+		summary: "delete an account of brokers with aclEnable, up to RocketMQ 5.3.2",
+		flags: slices.Concat(brokerOrAllFlags, flags{
+			{"a", "accessKey", "name of the account", required},
+		}),
+		run: deleteACLConfig,
+	},
+	{
+		name:    "updateGlobalWhiteAddr",
+		summary: "set the addresses from which brokers with aclEnable accept requests without a signature",
+		flags: slices.Concat(brokerOrAllFlags, flags{
+			{"g", "globalWhiteRemoteAddresses", "addresses, separated by commas, such as 10.10.103.*", required},
+			{"p", "aclFileFullPath", "the file of the broker to write them to", 0},
+		}),
+		run: updateGlobalWhiteAddr,
+	},
 }
 
 // putUserCommand returns a command that creates or updates a user.
@@ -198,7 +249,10 @@ func putACLCommand(verb string, put func(admin.Client, context.Context, *protoco
 		var policy protocol.PolicyInfo
 		for _, resource := range c.commaList("r") {
 			policy.Entries = append(policy.Entries, protocol.PolicyEntryInfo{
-				Resource: resource, Actions: c.commaList("a"), SourceIPs: c.commaList("i"), Decision: c.options["d"],
+				Resource:  resource,
+				Actions:   c.commaList("a"),
+				SourceIPs: c.commaList("i"),
+				Decision:  c.options["d"],
 			})
 		}
 		list := protocol.ACLInfo{Subject: c.options["s"], Policies: []protocol.PolicyInfo{policy}}
@@ -324,8 +378,14 @@ func copyACL(c *invocation) error {
 // 5.3.2).
 func updateACLConfig(c *invocation) error {
 	request := protocol.NewRequest(protocol.CodeUpdateAndCreateACLConfig, &protocol.CreateAccessConfigRequestHeader{
-		AccessKey: c.options["a"], SecretKey: c.options["s"], Admin: c.bool("m", false), WhiteRemoteAddress: c.options["w"],
-		DefaultTopicPerm: c.options["i"], DefaultGroupPerm: c.options["u"], TopicPerms: c.options["t"], GroupPerms: c.options["g"],
+		AccessKey:          c.options["a"],
+		SecretKey:          c.options["s"],
+		Admin:              c.bool("m", false),
+		WhiteRemoteAddress: c.options["w"],
+		DefaultTopicPerm:   c.options["i"],
+		DefaultGroupPerm:   c.options["u"],
+		TopicPerms:         c.options["t"],
+		GroupPerms:         c.options["g"],
 	})
 	err := c.sendToTargets(true, "create or update plain access config to %s success.\n", request)
 	return c.confirm(err, "PlainAccessConfig{accessKey='%s', whiteRemoteAddress='%s', admin=%t, "+

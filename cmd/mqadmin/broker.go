@@ -22,55 +22,100 @@ var optionalTargetFlags = flags{
 var intervalFlag = flag{"i", "interval", "repeat at this interval in seconds, until interrupted", int32Value}
 
 var brokerCommands = []command{
-	{name: "updateBrokerConfig", summary: "change a setting of brokers", flags: slices.Concat(brokerOrClusterFlags, flags{
-		{"a", "updateAllBroker", "with any value: the slaves of the cluster too", 0},
-	}, settingFlags), run: updateBrokerConfig},
+	{
+		name:    "updateBrokerConfig",
+		summary: "change a setting of brokers",
+		flags: slices.Concat(brokerOrClusterFlags, flags{
+			{"a", "updateAllBroker", "with any value: the slaves of the cluster too", 0},
+		}, settingFlags),
+		run: updateBrokerConfig,
+	},
 	{name: "getBrokerConfig", summary: "show the settings of brokers", flags: brokerOrClusterFlags, run: getBrokerConfig},
 	{name: "brokerStatus", summary: "show the runtime information of brokers", flags: brokerOrAllFlags, run: brokerStatus},
-	{name: "brokerConsumeStats", summary: "show the offsets and lag of all consumer groups on a broker, by queue", flags: flags{
-		{"b", "brokerAddr", "`HOST:PORT` of the broker", required},
-		{"t", "timeoutMillis", "timeout in ms; default: 50000", int32Value},
-		{"l", "level", "leave out queues with a smaller backlog; default: 0", int64Value},
-		{"o", "order", "true: only ordered topics", boolValue},
-	}, run: brokerConsumeStats},
-	{name: "sendMsgStatus", summary: "send messages to a broker and show how long each takes", flags: flags{
-		{"b", "brokerName", "name of the broker, and of the topic that the messages go to", required},
-		{"s", "messageSize", "bytes of a message; default: 128", int64Value},
-		{"c", "count", "how many messages; default: 50", int64Value},
-	}, run: sendMsgStatus},
+	{
+		name:    "brokerConsumeStats",
+		summary: "show the offsets and lag of all consumer groups on a broker, by queue",
+		flags: flags{
+			{"b", "brokerAddr", "`HOST:PORT` of the broker", required},
+			{"t", "timeoutMillis", "timeout in ms; default: 50000", int32Value},
+			{"l", "level", "leave out queues with a smaller backlog; default: 0", int64Value},
+			{"o", "order", "true: only ordered topics", boolValue},
+		},
+		run: brokerConsumeStats,
+	},
+	{
+		name:    "sendMsgStatus",
+		summary: "send messages to a broker and show how long each takes",
+		flags: flags{
+			{"b", "brokerName", "name of the broker, and of the topic that the messages go to", required},
+			{"s", "messageSize", "bytes of a message; default: 128", int64Value},
+			{"c", "count", "how many messages; default: 50", int64Value},
+		},
+		run: sendMsgStatus,
+	},
 	{name: "cleanExpiredCQ", summary: "delete consume queues whose messages are all gone", flags: optionalTargetFlags, run: cleanCommand(protocol.CodeCleanExpiredConsumeQueue)},
 	{name: "deleteExpiredCommitLog", summary: "delete expired files of the commit log now", flags: optionalTargetFlags, run: cleanCommand(protocol.CodeDeleteExpiredCommitLog)},
 	{name: "cleanUnusedTopic", summary: "delete the queues of topics that do not exist any more", flags: optionalTargetFlags, run: cleanCommand(protocol.CodeCleanUnusedTopic)},
-	{name: "resetMasterFlushOffset", summary: "set the offset up to which a slave considers its master flushed", flags: flags{
-		{"b", "brokerAddr", "`HOST:PORT` of the slave", required},
-		{"o", "offset", "offset in the commit log", required | int64Value},
-	}, run: resetMasterFlushOffset},
-	{name: "getBrokerEpoch", summary: "show the master epochs in the commit logs of replicas", flags: flags{
-		{"c", "clusterName", "the brokers of this cluster, if -b is not given", anyOf},
-		{"b", "brokerName", "the brokers of this name", anyOf},
-		intervalFlag,
-	}, run: getBrokerEpoch},
+	{
+		name:    "resetMasterFlushOffset",
+		summary: "set the offset up to which a slave considers its master flushed",
+		flags: flags{
+			{"b", "brokerAddr", "`HOST:PORT` of the slave", required},
+			{"o", "offset", "offset in the commit log", required | int64Value},
+		},
+		run: resetMasterFlushOffset,
+	},
+	{
+		name:    "getBrokerEpoch",
+		summary: "show the master epochs in the commit logs of replicas",
+		flags: flags{
+			{"c", "clusterName", "the brokers of this cluster, if -b is not given", anyOf},
+			{"b", "brokerName", "the brokers of this name", anyOf},
+			intervalFlag,
+		},
+		run: getBrokerEpoch,
+	},
 	{name: "getColdDataFlowCtrInfo", summary: "show the cold data reads of groups, and their limits", flags: brokerOrClusterFlags, run: getColdReads},
-	{name: "updateColdDataFlowCtrGroupConfig", summary: "limit the cold data reads of a group", flags: slices.Concat(brokerOrClusterFlags, flags{
-		consumerGroupFlag, {"v", "threshold", "bytes per flow control interval", required | int64Value},
-	}), run: limitColdReads},
+	{
+		name:    "updateColdDataFlowCtrGroupConfig",
+		summary: "limit the cold data reads of a group",
+		flags: slices.Concat(brokerOrClusterFlags, flags{
+			consumerGroupFlag, {"v", "threshold", "bytes per flow control interval", required | int64Value},
+		}),
+		run: limitColdReads,
+	},
 	{name: "removeColdDataFlowCtrGroupConfig", summary: "remove the limit on the cold data reads of a group", flags: slices.Concat(brokerOrClusterFlags, flags{consumerGroupFlag}), run: unlimitColdReads},
-	{name: "setCommitLogReadAheadMode", summary: "set the read-ahead mode of the commit log", flags: slices.Concat(brokerOrClusterFlags, flags{
-		{"m", "commitLogReadAheadMode", "0: read ahead, 1: random access", required},
-	}), run: setReadAhead},
-	{name: "queryCq", summary: "show entries of a consume queue", flags: flags{
-		{"t", "topic", "topic", required},
-		{"q", "queue", "queue id", required | int32Value},
-		{"i", "index", "offset of the first entry", required | int64Value},
-		{"c", "count", "how many; default: 10", int32Value},
-		{"b", "broker", "`HOST:PORT` of the broker; default: the first master with the topic", 0},
-		{"g", "consumer", "show whether they pass the filter of this group", 0},
-	}, run: queryConsumeQueue},
-	{name: "checkRocksdbCqWriteProgress", summary: "compare the consume queue files of brokers with their copies in RocksDB", flags: flags{
-		{"c", "cluster", "cluster", required},
-		{"t", "topic", "only this topic", 0},
-		{"cf", "checkFrom", "only messages since this time, in ms since 1970; default: 30 days ago", int64Value},
-	}, run: checkRocksDB},
+	{
+		name:    "setCommitLogReadAheadMode",
+		summary: "set the read-ahead mode of the commit log",
+		flags: slices.Concat(brokerOrClusterFlags, flags{
+			{"m", "commitLogReadAheadMode", "0: read ahead, 1: random access", required},
+		}),
+		run: setReadAhead,
+	},
+	{
+		name:    "queryCq",
+		summary: "show entries of a consume queue",
+		flags: flags{
+			{"t", "topic", "topic", required},
+			{"q", "queue", "queue id", required | int32Value},
+			{"i", "index", "offset of the first entry", required | int64Value},
+			{"c", "count", "how many; default: 10", int32Value},
+			{"b", "broker", "`HOST:PORT` of the broker; default: the first master with the topic", 0},
+			{"g", "consumer", "show whether they pass the filter of this group", 0},
+		},
+		run: queryConsumeQueue,
+	},
+	{
+		name:    "checkRocksdbCqWriteProgress",
+		summary: "compare the consume queue files of brokers with their copies in RocksDB",
+		flags: flags{
+			{"c", "cluster", "cluster", required},
+			{"t", "topic", "only this topic", 0},
+			{"cf", "checkFrom", "only messages since this time, in ms since 1970; default: 30 days ago", int64Value},
+		},
+		run: checkRocksDB,
+	},
 }
 
 func updateBrokerConfig(c *invocation) error {
@@ -321,7 +366,11 @@ func queryConsumeQueue(c *invocation) error {
 		return err
 	}
 	queue, err := c.node(addr).ConsumeQueue(c.ctx, &protocol.QueryConsumeQueueRequestHeader{
-		Topic: topic, QueueID: c.int32("q", 0), Index: index, Count: c.int32("c", 10), ConsumerGroup: c.options["g"],
+		Topic:         topic,
+		QueueID:       c.int32("q", 0),
+		Index:         index,
+		Count:         c.int32("c", 10),
+		ConsumerGroup: c.options["g"],
 	})
 	if err != nil {
 		return err

@@ -17,30 +17,50 @@ import (
 )
 
 var clusterCommands = []command{
-	{name: "clusterList", summary: "list clusters with their brokers", flags: flags{
-		{"m", "moreStats", "show the messages of today and yesterday instead", noValue},
-		intervalFlag,
-		{"c", "clusterName", "only this cluster", 0},
-	}, run: clusterList},
-	{name: "clusterRT", summary: "measure the send latency of all brokers, repeatedly", flags: flags{
-		{"a", "amount", "messages per broker and round; default: 100", int64Value},
-		{"s", "size", "bytes of a message; default: 128", int64Value},
-		{"c", "cluster", "only this cluster", 0},
-		{"p", "print log", "true: lines with the time, for a log", boolValue},
-		{"m", "machine room", "name of the location in these lines; default: noname", 0},
-		{"i", "interval", "seconds between two rounds; default: 10", int32Value},
-	}, run: clusterRT},
-	{name: "haStatus", summary: "show how far slaves have replicated", flags: flags{
-		{"c", "clusterName", "the masters of this cluster, if -b is not given", anyOf},
-		{"b", "brokerAddr", "`HOST:PORT` of one broker, master or slave", anyOf},
-		intervalFlag,
-	}, run: haStatus},
-	{name: "getSyncStateSet", summary: "show which replicas are in sync, according to the controllers", flags: flags{
-		anyControllerFlag,
-		{"c", "clusterName", "the brokers of this cluster, if -b is not given", anyOf},
-		{"b", "brokerName", "the brokers of this name", anyOf},
-		intervalFlag,
-	}, run: getSyncStateSet},
+	{
+		name:    "clusterList",
+		summary: "list clusters with their brokers",
+		flags: flags{
+			{"m", "moreStats", "show the messages of today and yesterday instead", noValue},
+			intervalFlag,
+			{"c", "clusterName", "only this cluster", 0},
+		},
+		run: clusterList,
+	},
+	{
+		name:    "clusterRT",
+		summary: "measure the send latency of all brokers, repeatedly",
+		flags: flags{
+			{"a", "amount", "messages per broker and round; default: 100", int64Value},
+			{"s", "size", "bytes of a message; default: 128", int64Value},
+			{"c", "cluster", "only this cluster", 0},
+			{"p", "print log", "true: lines with the time, for a log", boolValue},
+			{"m", "machine room", "name of the location in these lines; default: noname", 0},
+			{"i", "interval", "seconds between two rounds; default: 10", int32Value},
+		},
+		run: clusterRT,
+	},
+	{
+		name:    "haStatus",
+		summary: "show how far slaves have replicated",
+		flags: flags{
+			{"c", "clusterName", "the masters of this cluster, if -b is not given", anyOf},
+			{"b", "brokerAddr", "`HOST:PORT` of one broker, master or slave", anyOf},
+			intervalFlag,
+		},
+		run: haStatus,
+	},
+	{
+		name:    "getSyncStateSet",
+		summary: "show which replicas are in sync, according to the controllers",
+		flags: flags{
+			anyControllerFlag,
+			{"c", "clusterName", "the brokers of this cluster, if -b is not given", anyOf},
+			{"b", "brokerName", "the brokers of this name", anyOf},
+			intervalFlag,
+		},
+		run: getSyncStateSet,
+	},
 }
 
 // clusters returns the cluster of -c, or all.
@@ -250,17 +270,27 @@ var controllerCommands = []command{
 	{name: "getControllerMetaData", summary: "show the controllers and their leader", flags: flags{anyControllerFlag}, run: getControllerMetadata},
 	{name: "getControllerConfig", summary: "show the settings of controllers", flags: flags{allControllersFlag}, run: getControllerConfig},
 	{name: "updateControllerConfig", summary: "change a setting of controllers", flags: slices.Concat(flags{allControllersFlag}, settingFlags), run: updateControllerConfig},
-	{name: "electMaster", summary: "make a replica the master", flags: flags{
-		anyControllerFlag, replicaNameFlag,
-		{"b", "brokerId", "its broker id at the controllers, as getSyncStateSet shows it", required | int64Value},
-		{"c", "clusterName", "cluster of the replicas", required},
-	}, run: electMaster},
-	{name: "cleanBrokerMetadata", summary: "remove replicas from the controllers' metadata", flags: flags{
-		anyControllerFlag, replicaNameFlag,
-		{"b", "brokerControllerIdsToClean", "their broker ids, separated by semicolons; default: all replicas", 0},
-		{"c", "clusterName", "cluster of the replicas; may be left out with -l", anyOf},
-		{"l", "cleanLivingBroker", "also those that are alive", noValue | anyOf},
-	}, run: cleanBrokerMetadata},
+	{
+		name:    "electMaster",
+		summary: "make a replica the master",
+		flags: flags{
+			anyControllerFlag, replicaNameFlag,
+			{"b", "brokerId", "its broker id at the controllers, as getSyncStateSet shows it", required | int64Value},
+			{"c", "clusterName", "cluster of the replicas", required},
+		},
+		run: electMaster,
+	},
+	{
+		name:    "cleanBrokerMetadata",
+		summary: "remove replicas from the controllers' metadata",
+		flags: flags{
+			anyControllerFlag, replicaNameFlag,
+			{"b", "brokerControllerIdsToClean", "their broker ids, separated by semicolons; default: all replicas", 0},
+			{"c", "clusterName", "cluster of the replicas; may be left out with -l", anyOf},
+			{"l", "cleanLivingBroker", "also those that are alive", noValue | anyOf},
+		},
+		run: cleanBrokerMetadata,
+	},
 }
 
 // controllers returns the addresses of -a.
@@ -324,8 +354,11 @@ func electMaster(c *invocation) error {
 	cluster := c.options["c"]
 	name := c.options["bn"]
 	master, body, err := c.leader().ElectMaster(c.ctx, &protocol.ElectMasterRequestHeader{
-		ClusterName: cluster, BrokerName: name, BrokerID: c.int64("b", protocol.AnyBroker), Designate: true,
-		InvokeTime: time.Now().UnixMilli(),
+		ClusterName: cluster,
+		BrokerName:  name,
+		BrokerID:    c.int64("b", protocol.AnyBroker),
+		Designate:   true,
+		InvokeTime:  time.Now().UnixMilli(),
 	})
 	if err != nil {
 		return err
@@ -343,8 +376,11 @@ func electMaster(c *invocation) error {
 func cleanBrokerMetadata(c *invocation) error {
 	name := c.options["bn"]
 	err := c.leader().CleanBrokerData(c.ctx, &protocol.CleanControllerBrokerDataRequestHeader{
-		ClusterName: c.options["c"], BrokerName: name, BrokerIDs: c.options["b"], CleanLiving: c.has("l"),
-		InvokeTime: time.Now().UnixMilli(),
+		ClusterName: c.options["c"],
+		BrokerName:  name,
+		BrokerIDs:   c.options["b"],
+		CleanLiving: c.has("l"),
+		InvokeTime:  time.Now().UnixMilli(),
 	})
 	return c.confirm(err, "clear broker %s metadata from controller success! \n", name)
 }

@@ -20,17 +20,27 @@ var (
 )
 
 var exportCommands = []command{
-	{name: "exportMetadata", summary: "write the topics and consumer groups of users into a file", flags: slices.Concat(brokerOrClusterFlags, flags{
-		exportDirFlag,
-		{"t", "topic", "only the topics; -b needs this or -g", noValue},
-		{"g", "subscriptionGroup", "only the consumer groups", noValue},
-		{"s", "specialTopic", "the topics for retries and dead letters too", noValue},
-	}), run: exportMetadata},
+	{
+		name:    "exportMetadata",
+		summary: "write the topics and consumer groups of users into a file",
+		flags: slices.Concat(brokerOrClusterFlags, flags{
+			exportDirFlag,
+			{"t", "topic", "only the topics; -b needs this or -g", noValue},
+			{"g", "subscriptionGroup", "only the consumer groups", noValue},
+			{"s", "specialTopic", "the topics for retries and dead letters too", noValue},
+		}),
+		run: exportMetadata,
+	},
 	{name: "exportConfigs", summary: "write the size of a cluster and the settings of its brokers into a file", flags: flags{clusterFlag, exportDirFlag}, run: exportConfigs},
 	{name: "exportMetrics", summary: "write the traffic of the brokers of a cluster into a file", flags: flags{clusterFlag, exportDirFlag}, run: exportMetrics},
-	{name: "exportPopRecord", summary: "roll POP records back to the format of older versions", flags: slices.Concat(brokerOrClusterFlags, flags{
-		{"d", "dryRun", "true: only list the brokers that would do it", boolValue},
-	}), run: exportPopRecord},
+	{
+		name:    "exportPopRecord",
+		summary: "roll POP records back to the format of older versions",
+		flags: slices.Concat(brokerOrClusterFlags, flags{
+			{"d", "dryRun", "true: only list the brokers that would do it", boolValue},
+		}),
+		run: exportPopRecord,
+	},
 }
 
 // writeExport writes content to a file in the directory of -f, and prints its path. JSON members called

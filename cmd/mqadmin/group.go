@@ -18,60 +18,105 @@ var (
 )
 
 var groupCommands = []command{
-	{name: "updateSubGroup", summary: "create a consumer group, or change it; omitted settings get their defaults", flags: slices.Concat(brokerOrClusterFlags, flags{
-		groupNameFlag,
-		{"s", "consumeEnable", "false: consuming is disabled; default: true", boolValue},
-		{"m", "consumeFromMinEnable", "true: it may start at the minimum offset; default: false", boolValue},
-		{"d", "consumeBroadcastEnable", "true: broadcasting is allowed; default: false", boolValue},
-		{"o", "consumeMessageOrderly", "true: it consumes in order; default: false", boolValue},
-		{"q", "retryQueueNums", "queues of its retry topic; default: 1", int32Value},
-		{"r", "retryMaxTimes", "how often a failed message is retried; default: 16", int32Value},
-		{"p", "groupRetryPolicy", "delays of these retries, as JSON: {\"type\":\"CUSTOMIZED\",\"customizedRetryPolicy\":{\"next\":[1000,5000]}} or " +
-			"{\"type\":\"EXPONENTIAL\",\"exponentialRetryPolicy\":{\"initial\":5000,\"max\":7200000,\"multiplier\":2}}, in ms", 0},
-		{"i", "brokerId", "id of the replica to consume from; default: 0, the master", int64Value},
-		{"w", "whichBrokerWhenConsumeSlowly", "id of the replica for consumers that are far behind; default: 1", int64Value},
-		{"a", "notifyConsumerIdsChanged", "false: members are not notified when others join or leave; default: true", boolValue},
-		{"attributes", "attributes", "changes such as +a=b,-c", 0},
-	}), run: updateSubGroup},
-	{name: "updateSubGroupList", summary: "create or change the consumer groups of a file", flags: slices.Concat(brokerOrMastersFlags, flags{
-		{"f", "filename", "the file: a JSON list of groups, with the names of getConsumerConfig", required},
-	}), run: updateSubGroupList},
-	{name: "setConsumeMode", summary: "set whether a group pulls or pops a topic", flags: slices.Concat(brokerOrClusterFlags, flags{
-		{"t", "topicName", "topic", required},
-		groupNameFlag,
-		{"m", "mode", "PULL or POP", required},
-		{"q", "popShareQueueNum", "number of other members whose queues each member shares; default: 0, all", int32Value},
-	}), run: setConsumeMode},
-	{name: "deleteSubGroup", summary: "delete a consumer group; with -c also its retry and dead-letter topics", flags: slices.Concat(brokerOrClusterFlags, flags{
-		groupNameFlag,
-		{"r", "removeOffset", "true: its offsets as well", boolValue},
-	}), run: deleteSubGroup},
+	{
+		name:    "updateSubGroup",
+		summary: "create a consumer group, or change it; omitted settings get their defaults",
+		flags: slices.Concat(brokerOrClusterFlags, flags{
+			groupNameFlag,
+			{"s", "consumeEnable", "false: consuming is disabled; default: true", boolValue},
+			{"m", "consumeFromMinEnable", "true: it may start at the minimum offset; default: false", boolValue},
+			{"d", "consumeBroadcastEnable", "true: broadcasting is allowed; default: false", boolValue},
+			{"o", "consumeMessageOrderly", "true: it consumes in order; default: false", boolValue},
+			{"q", "retryQueueNums", "queues of its retry topic; default: 1", int32Value},
+			{"r", "retryMaxTimes", "how often a failed message is retried; default: 16", int32Value},
+			{"p", "groupRetryPolicy", "delays of these retries, as JSON: {\"type\":\"CUSTOMIZED\",\"customizedRetryPolicy\":{\"next\":[1000,5000]}} or " +
+				"{\"type\":\"EXPONENTIAL\",\"exponentialRetryPolicy\":{\"initial\":5000,\"max\":7200000,\"multiplier\":2}}, in ms", 0},
+			{"i", "brokerId", "id of the replica to consume from; default: 0, the master", int64Value},
+			{"w", "whichBrokerWhenConsumeSlowly", "id of the replica for consumers that are far behind; default: 1", int64Value},
+			{"a", "notifyConsumerIdsChanged", "false: members are not notified when others join or leave; default: true", boolValue},
+			{"attributes", "attributes", "changes such as +a=b,-c", 0},
+		}),
+		run: updateSubGroup,
+	},
+	{
+		name:    "updateSubGroupList",
+		summary: "create or change the consumer groups of a file",
+		flags: slices.Concat(brokerOrMastersFlags, flags{
+			{"f", "filename", "the file: a JSON list of groups, with the names of getConsumerConfig", required},
+		}),
+		run: updateSubGroupList,
+	},
+	{
+		name:    "setConsumeMode",
+		summary: "set whether a group pulls or pops a topic",
+		flags: slices.Concat(brokerOrClusterFlags, flags{
+			{"t", "topicName", "topic", required},
+			groupNameFlag,
+			{"m", "mode", "PULL or POP", required},
+			{"q", "popShareQueueNum", "number of other members whose queues each member shares; default: 0, all", int32Value},
+		}),
+		run: setConsumeMode,
+	},
+	{
+		name:    "deleteSubGroup",
+		summary: "delete a consumer group; with -c also its retry and dead-letter topics",
+		flags: slices.Concat(brokerOrClusterFlags, flags{
+			groupNameFlag,
+			{"r", "removeOffset", "true: its offsets as well", boolValue},
+		}),
+		run: deleteSubGroup,
+	},
 	{name: "getConsumerConfig", summary: "show the settings of a consumer group on each broker", flags: flags{groupNameFlag}, run: getConsumerConfig},
-	{name: "consumerProgress", summary: "show the offsets and lag of a group by queue, or the total lag of all groups", flags: flags{
-		{"g", "groupName", "consumer group; default: all", 0},
-		{"t", "topicName", "only this topic of the group", 0},
-		{"s", "showClientIP", "true: show which member has each queue", boolValue},
-		lmqClusterFlag,
-	}, run: consumerProgress},
-	{name: "consumerStatus", summary: "write the state of a group's members to files, or that of one member to standard output", flags: flags{
-		consumerGroupFlag,
-		{"i", "clientId", "only this member, on standard output", 0},
-		groupBrokerFlag,
-		{"s", "jstack", "with the stacks of their threads", noValue},
-	}, run: consumerStatus},
+	{
+		name:    "consumerProgress",
+		summary: "show the offsets and lag of a group by queue, or the total lag of all groups",
+		flags: flags{
+			{"g", "groupName", "consumer group; default: all", 0},
+			{"t", "topicName", "only this topic of the group", 0},
+			{"s", "showClientIP", "true: show which member has each queue", boolValue},
+			lmqClusterFlag,
+		},
+		run: consumerProgress,
+	},
+	{
+		name:    "consumerStatus",
+		summary: "write the state of a group's members to files, or that of one member to standard output",
+		flags: flags{
+			consumerGroupFlag,
+			{"i", "clientId", "only this member, on standard output", 0},
+			groupBrokerFlag,
+			{"s", "jstack", "with the stacks of their threads", noValue},
+		},
+		run: consumerStatus,
+	},
 	{name: "consumerConnection", summary: "show the members of a group and their subscriptions", flags: flags{consumerGroupFlag, groupBrokerFlag}, run: consumerConnection},
-	{name: "producerConnection", summary: "show the members of a producer group", flags: flags{
-		{"g", "producerGroup", "producer group", required},
-		{"t", "topic", "a topic that it sends to", required},
-	}, run: producerConnection},
-	{name: "producer", summary: "show the producers that a broker knows", flags: flags{
-		{"b", "broker", "`HOST:PORT` of the broker", required},
-	}, run: listProducers},
+	{
+		name:    "producerConnection",
+		summary: "show the members of a producer group",
+		flags: flags{
+			{"g", "producerGroup", "producer group", required},
+			{"t", "topic", "a topic that it sends to", required},
+		},
+		run: producerConnection,
+	},
+	{
+		name:    "producer",
+		summary: "show the producers that a broker knows",
+		flags: flags{
+			{"b", "broker", "`HOST:PORT` of the broker", required},
+		},
+		run: listProducers,
+	},
 	{name: "startMonitoring", summary: "watch the groups that are online, once a minute until interrupted", run: startMonitoring},
-	{name: "statsAll", summary: "show the traffic of each topic and group", flags: flags{
-		{"a", "activeTopic", "only topics with messages in the last 24 hours", noValue},
-		{"t", "topic", "only this topic", 0},
-	}, run: statsAll},
+	{
+		name:    "statsAll",
+		summary: "show the traffic of each topic and group",
+		flags: flags{
+			{"a", "activeTopic", "only topics with messages in the last 24 hours", noValue},
+			{"t", "topic", "only this topic", 0},
+		},
+		run: statsAll,
+	},
 }
 
 func updateSubGroup(c *invocation) error {
@@ -165,7 +210,10 @@ func updateSubGroupList(c *invocation) error {
 
 func setConsumeMode(c *invocation) error {
 	mode := protocol.MessageRequestMode{
-		Topic: c.options["t"], ConsumerGroup: c.options["g"], Mode: c.options["m"], PopShareQueueNum: c.int32("q", 0),
+		Topic:            c.options["t"],
+		ConsumerGroup:    c.options["g"],
+		Mode:             c.options["m"],
+		PopShareQueueNum: c.int32("q", 0),
 	}
 	if mode.Mode != "PULL" && mode.Mode != "POP" {
 		return usagef("-m %s: want PULL or POP", mode.Mode)

@@ -51,10 +51,20 @@ func newInvocation(ctx context.Context, g options, out *bufio.Writer, errOut io.
 	}
 	names := split(cmp.Or(g["n"], java["rocketmq.namesrv.addr"], os.Getenv("NAMESRV_ADDR")), ";, ")
 	client := remoting.NewClient(remoting.ClientOptions{
-		Log: slog.New(slog.DiscardHandler), Timeout: requestTimeout, TLS: encrypted, Credentials: who,
+		Log:         slog.New(slog.DiscardHandler),
+		Timeout:     requestTimeout,
+		TLS:         encrypted,
+		Credentials: who,
 	})
 	return &invocation{
-		options: g, ctx: ctx, out: out, errOut: errOut, jvmProperties: java, nameServers: names, signer: who, client: client,
+		options:       g,
+		ctx:           ctx,
+		out:           out,
+		errOut:        errOut,
+		jvmProperties: java,
+		nameServers:   names,
+		signer:        who,
+		client:        client,
 	}, nil
 }
 

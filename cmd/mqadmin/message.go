@@ -31,76 +31,131 @@ var (
 )
 
 var messageCommands = []command{
-	{name: "queryMsgById", summary: "show messages by their ids, have a consumer consume them, or send them again", flags: flags{
-		topicFlag, msgIDFlag, directGroupFlag, directClientFlag,
-		{"s", "sendMessage", "true: send the message again", boolValue},
-		{"u", "unitName", "ignored; accepted for compatibility", 0},
-		bodyFormatFlag, searchClusterFlag,
-	}, run: queryMsgByID},
-	{name: "queryMsgByKey", summary: "list the messages with a key", flags: flags{
-		topicFlag, {"k", "msgKey", "key", required}, beginMillisFlag, endMillisFlag,
-		{"m", "maxNum", "how many messages to get from a broker at most; default: 64", int32Value},
-		searchClusterFlag,
-	}, run: queryMsgByKey},
-	{name: "queryMsgByUniqueKey", summary: "show a message by its unique key, or have a consumer consume it", flags: flags{
-		msgIDFlag, directGroupFlag, directClientFlag, topicFlag,
-		{"a", "showAll", "show all messages with this key, if it was sent more than once", noValue},
-		searchClusterFlag,
-	}, run: queryMsgByUniqueKey},
-	{name: "queryMsgByOffset", summary: "show the message at an offset of a queue", flags: flags{
-		topicFlag,
-		brokerNameFlag,
-		{"i", "queueId", "queue id", required | int64Value},
-		{"o", "offset", "offset in the queue", required | int64Value},
-		bodyFormatFlag,
-	}, run: queryMsgByOffset},
-	{name: "queryMsgTraceById", summary: "show when a message was sent and consumed, according to its trace", flags: flags{
-		{"i", "msgId", "unique key of the message", required},
-		{"t", "traceTopic", "topic of the traces; default: " + protocol.TopicTrace, 0},
-		beginMillisFlag, endMillisFlag,
-		{"c", "maxNum", "how many traces to get from a broker at most; default: 64", int32Value},
-	}, run: queryMsgTrace},
-	{name: "printMsg", summary: "print the messages of a topic", flags: flags{
-		topicFlag, charsetFlag, tagsFlag, beginTimeFlag, endTimeFlag,
-		{"d", "printBody", "false: without the text of the bodies", boolValue},
-		{"l", "lmqParentTopic", "for a light queue (%LMQ%…): its parent topic", 0},
-	}, run: printMsg},
-	{name: "printMsgByQueue", summary: "print or count the messages of one queue", flags: flags{
-		topicFlag,
-		{"a", "brokerName", "name of the broker", required},
-		{"i", "queueId", "queue id", required | int64Value},
-		charsetFlag, tagsFlag, beginTimeFlag, endTimeFlag,
-		{"p", "printMsg", "true: print the messages", boolValue},
-		{"d", "printBody", "true: with the text of the bodies", boolValue},
-		{"f", "calculate", "true: count the messages of each tag", boolValue},
-	}, run: printMsgByQueue},
-	{name: "dumpCompactionLog", summary: "print the messages in a file of a compacted topic", flags: flags{
-		{"f", "file", "the file, in compaction/compactionLog/TOPIC/QUEUE of a broker's store", required},
-	}, run: dumpCompactionLog},
-	{name: "checkMsgSendRT", summary: "send messages to a topic and show how long each takes", flags: flags{
-		topicFlag,
-		{"a", "amount", "how many messages; default: 100", int64Value},
-		{"s", "size", "bytes of a message; default: 128", int64Value},
-	}, run: checkMsgSendRT},
-	{name: "sendMessage", summary: "send a message", flags: flags{
-		topicFlag,
-		{"p", "body", "the message", required},
-		{"k", "key", "its keys, separated by spaces", 0},
-		{"c", "tags", "its tag", 0},
-		{"b", "broker", "name of the broker to send it to", 0},
-		{"i", "qid", "with -b: queue id", int64Value},
-		{"m", "msgTraceEnable", "true: also send a trace, which queryMsgTraceById shows", boolValue},
-	}, run: sendMessage},
-	{name: "consumeMessage", summary: "print messages, without moving the offsets of a group", flags: flags{
-		topicFlag,
-		{"b", "brokerName", "only the queues of this broker", 0},
-		{"i", "queueId", "with -b: only this queue", int64Value},
-		{"o", "offset", "with -i: begin at this offset", int64Value},
-		{"g", "consumerGroup", "consumer group that pulls; default: " + protocol.ToolsGroup, 0},
-		{"s", "beginTimestamp", beginTimeFlag.usage, timeValue},
-		{"e", "endTimestamp", endTimeFlag.usage, timeValue},
-		{"c", "MessageNumber", "how many messages at most; default: 128", int64Value},
-	}, run: consumeMessage},
+	{
+		name:    "queryMsgById",
+		summary: "show messages by their ids, have a consumer consume them, or send them again",
+		flags: flags{
+			topicFlag, msgIDFlag, directGroupFlag, directClientFlag,
+			{"s", "sendMessage", "true: send the message again", boolValue},
+			{"u", "unitName", "ignored; accepted for compatibility", 0},
+			bodyFormatFlag, searchClusterFlag,
+		},
+		run: queryMsgByID,
+	},
+	{
+		name:    "queryMsgByKey",
+		summary: "list the messages with a key",
+		flags: flags{
+			topicFlag, {"k", "msgKey", "key", required}, beginMillisFlag, endMillisFlag,
+			{"m", "maxNum", "how many messages to get from a broker at most; default: 64", int32Value},
+			searchClusterFlag,
+		},
+		run: queryMsgByKey,
+	},
+	{
+		name:    "queryMsgByUniqueKey",
+		summary: "show a message by its unique key, or have a consumer consume it",
+		flags: flags{
+			msgIDFlag, directGroupFlag, directClientFlag, topicFlag,
+			{"a", "showAll", "show all messages with this key, if it was sent more than once", noValue},
+			searchClusterFlag,
+		},
+		run: queryMsgByUniqueKey,
+	},
+	{
+		name:    "queryMsgByOffset",
+		summary: "show the message at an offset of a queue",
+		flags: flags{
+			topicFlag,
+			brokerNameFlag,
+			{"i", "queueId", "queue id", required | int64Value},
+			{"o", "offset", "offset in the queue", required | int64Value},
+			bodyFormatFlag,
+		},
+		run: queryMsgByOffset,
+	},
+	{
+		name:    "queryMsgTraceById",
+		summary: "show when a message was sent and consumed, according to its trace",
+		flags: flags{
+			{"i", "msgId", "unique key of the message", required},
+			{"t", "traceTopic", "topic of the traces; default: " + protocol.TopicTrace, 0},
+			beginMillisFlag, endMillisFlag,
+			{"c", "maxNum", "how many traces to get from a broker at most; default: 64", int32Value},
+		},
+		run: queryMsgTrace,
+	},
+	{
+		name:    "printMsg",
+		summary: "print the messages of a topic",
+		flags: flags{
+			topicFlag, charsetFlag, tagsFlag, beginTimeFlag, endTimeFlag,
+			{"d", "printBody", "false: without the text of the bodies", boolValue},
+			{"l", "lmqParentTopic", "for a light queue (%LMQ%…): its parent topic", 0},
+		},
+		run: printMsg,
+	},
+	{
+		name:    "printMsgByQueue",
+		summary: "print or count the messages of one queue",
+		flags: flags{
+			topicFlag,
+			{"a", "brokerName", "name of the broker", required},
+			{"i", "queueId", "queue id", required | int64Value},
+			charsetFlag, tagsFlag, beginTimeFlag, endTimeFlag,
+			{"p", "printMsg", "true: print the messages", boolValue},
+			{"d", "printBody", "true: with the text of the bodies", boolValue},
+			{"f", "calculate", "true: count the messages of each tag", boolValue},
+		},
+		run: printMsgByQueue,
+	},
+	{
+		name:    "dumpCompactionLog",
+		summary: "print the messages in a file of a compacted topic",
+		flags: flags{
+			{"f", "file", "the file, in compaction/compactionLog/TOPIC/QUEUE of a broker's store", required},
+		},
+		run: dumpCompactionLog,
+	},
+	{
+		name:    "checkMsgSendRT",
+		summary: "send messages to a topic and show how long each takes",
+		flags: flags{
+			topicFlag,
+			{"a", "amount", "how many messages; default: 100", int64Value},
+			{"s", "size", "bytes of a message; default: 128", int64Value},
+		},
+		run: checkMsgSendRT,
+	},
+	{
+		name:    "sendMessage",
+		summary: "send a message",
+		flags: flags{
+			topicFlag,
+			{"p", "body", "the message", required},
+			{"k", "key", "its keys, separated by spaces", 0},
+			{"c", "tags", "its tag", 0},
+			{"b", "broker", "name of the broker to send it to", 0},
+			{"i", "qid", "with -b: queue id", int64Value},
+			{"m", "msgTraceEnable", "true: also send a trace, which queryMsgTraceById shows", boolValue},
+		},
+		run: sendMessage,
+	},
+	{
+		name:    "consumeMessage",
+		summary: "print messages, without moving the offsets of a group",
+		flags: flags{
+			topicFlag,
+			{"b", "brokerName", "only the queues of this broker", 0},
+			{"i", "queueId", "with -b: only this queue", int64Value},
+			{"o", "offset", "with -i: begin at this offset", int64Value},
+			{"g", "consumerGroup", "consumer group that pulls; default: " + protocol.ToolsGroup, 0},
+			{"s", "beginTimestamp", beginTimeFlag.usage, timeValue},
+			{"e", "endTimestamp", endTimeFlag.usage, timeValue},
+			{"c", "MessageNumber", "how many messages at most; default: 128", int64Value},
+		},
+		run: consumeMessage,
+	},
 }
 
 func queryMsgByID(c *invocation) error {
@@ -184,7 +239,11 @@ func (c *invocation) queryByKey(s *keyQuery) ([]message, error) {
 		indexTopic = c.routeTopic(s.topic)
 	}
 	request := protocol.NewRequest(protocol.CodeQueryMessage, &protocol.QueryMessageRequestHeader{
-		Topic: indexTopic, Key: s.key, MaxNum: s.limit, BeginTimestamp: s.begin, EndTimestamp: s.end,
+		Topic:          indexTopic,
+		Key:            s.key,
+		MaxNum:         s.limit,
+		BeginTimestamp: s.begin,
+		EndTimestamp:   s.end,
 		UniqueKeyQuery: strconv.FormatBool(s.unique),
 	})
 	var all []message
@@ -224,8 +283,12 @@ func (s *keyQuery) matches(m *message, light bool) bool {
 
 func queryMsgByKey(c *invocation) error {
 	all, err := c.queryByKey(&keyQuery{
-		topic: c.options["t"], cluster: c.options["c"], key: c.options["k"], limit: c.int32("m", 64), begin: c.int64("b", 0),
-		end: c.int64("e", math.MaxInt64),
+		topic:   c.options["t"],
+		cluster: c.options["c"],
+		key:     c.options["k"],
+		limit:   c.int32("m", 64),
+		begin:   c.int64("b", 0),
+		end:     c.int64("e", math.MaxInt64),
 	})
 	if len(all) == 0 {
 		return err
@@ -439,8 +502,11 @@ func parseTraceEvents(m *message, id string) []traceEvent {
 func queryMsgTrace(c *invocation) error {
 	id := c.options["i"]
 	found, err := c.queryByKey(&keyQuery{
-		topic: c.valueOr("t", protocol.TopicTrace), key: id, limit: c.int32("c", 64), begin: c.int64("b", 0),
-		end: c.int64("e", math.MaxInt64),
+		topic: c.valueOr("t", protocol.TopicTrace),
+		key:   id,
+		limit: c.int32("c", 64),
+		begin: c.int64("b", 0),
+		end:   c.int64("e", math.MaxInt64),
 	})
 	groups := map[string][]traceEvent{}
 	for i := range found {

@@ -19,20 +19,35 @@ var (
 )
 
 var namesrvCommands = []command{
-	{name: "updateKvConfig", summary: "set a key-value entry at the name servers", flags: flags{
-		kvNamespaceFlag, kvKeyFlag, {"v", "value", "its new value", required | allowEmpty},
-	}, run: updateKV},
+	{
+		name:    "updateKvConfig",
+		summary: "set a key-value entry at the name servers",
+		flags: flags{
+			kvNamespaceFlag, kvKeyFlag, {"v", "value", "its new value", required | allowEmpty},
+		},
+		run: updateKV,
+	},
 	{name: "deleteKvConfig", summary: "delete a key-value entry at the name servers", flags: flags{kvNamespaceFlag, kvKeyFlag}, run: deleteKV},
 	{name: "wipeWritePerm", summary: "make a broker read-only in the routes", flags: flags{brokerNameFlag}, run: writePermCommand("wipe", admin.Client.WipeWritePerm)},
 	{name: "addWritePerm", summary: "make a broker writable in the routes again", flags: flags{brokerNameFlag}, run: writePermCommand("add", admin.Client.AddWritePerm)},
 	{name: "getNamesrvConfig", summary: "show the settings of the name servers", run: getNamesrvConfig},
 	{name: "updateNamesrvConfig", summary: "change a setting of the name servers", flags: settingFlags, run: updateNamesrvConfig},
-	{name: "addBroker", summary: "start a broker in a broker container", flags: flags{
-		containerFlag, {"b", "brokerConfigPath", "path of the broker's configuration file on the container's host", required},
-	}, run: addBroker},
-	{name: "removeBroker", summary: "stop a broker in a broker container", flags: flags{
-		containerFlag, {"b", "brokerIdentity", "which one: CLUSTER:BROKER:ID", required},
-	}, run: removeBroker},
+	{
+		name:    "addBroker",
+		summary: "start a broker in a broker container",
+		flags: flags{
+			containerFlag, {"b", "brokerConfigPath", "path of the broker's configuration file on the container's host", required},
+		},
+		run: addBroker,
+	},
+	{
+		name:    "removeBroker",
+		summary: "stop a broker in a broker container",
+		flags: flags{
+			containerFlag, {"b", "brokerIdentity", "which one: CLUSTER:BROKER:ID", required},
+		},
+		run: removeBroker,
+	},
 }
 
 // forNameServers calls f for every name server, even if some calls fail.

@@ -16,25 +16,40 @@ var (
 )
 
 var offsetCommands = []command{
-	{name: "cloneGroupOffset", summary: "copy the offsets of a topic from one group to another", flags: flags{
-		{"s", "srcGroup", "the group whose offsets are copied", required},
-		{"d", "destGroup", "the group that gets them", required},
-		topicFlag,
-		{"o", "offline", "ignored; accepted for compatibility", 0},
-	}, run: cloneGroupOffset},
-	{name: "resetOffsetByTime", summary: "reset the offsets of a group to a time, also while it is online", flags: flags{
-		resetGroupFlag, topicFlag,
-		{"s", "timestamp", "now, ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS", required | timeValue},
-		resetForceFlag,
-		{"b", "broker", "`HOST:PORT` of a broker: only the queue of -q there", 0},
-		{"q", "queue", "number of that queue", int32Value},
-		{"o", "offset", "its offset, instead of a time", int64Value},
-		lmqClusterFlag,
-		{"cplus", "cplus", "the clients of the group are in C++; for brokers that let clients set offsets", noValue},
-	}, run: resetOffsetByTime},
-	{name: "skipAccumulatedMessage", summary: "let a group skip its backlog of a topic, also while it is online", flags: flags{
-		resetGroupFlag, topicFlag, resetForceFlag, lmqClusterFlag,
-	}, run: func(c *invocation) error { return c.resetOffsets(endOfQueue) }},
+	{
+		name:    "cloneGroupOffset",
+		summary: "copy the offsets of a topic from one group to another",
+		flags: flags{
+			{"s", "srcGroup", "the group whose offsets are copied", required},
+			{"d", "destGroup", "the group that gets them", required},
+			topicFlag,
+			{"o", "offline", "ignored; accepted for compatibility", 0},
+		},
+		run: cloneGroupOffset,
+	},
+	{
+		name:    "resetOffsetByTime",
+		summary: "reset the offsets of a group to a time, also while it is online",
+		flags: flags{
+			resetGroupFlag, topicFlag,
+			{"s", "timestamp", "now, ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS", required | timeValue},
+			resetForceFlag,
+			{"b", "broker", "`HOST:PORT` of a broker: only the queue of -q there", 0},
+			{"q", "queue", "number of that queue", int32Value},
+			{"o", "offset", "its offset, instead of a time", int64Value},
+			lmqClusterFlag,
+			{"cplus", "cplus", "the clients of the group are in C++; for brokers that let clients set offsets", noValue},
+		},
+		run: resetOffsetByTime,
+	},
+	{
+		name:    "skipAccumulatedMessage",
+		summary: "let a group skip its backlog of a topic, also while it is online",
+		flags: flags{
+			resetGroupFlag, topicFlag, resetForceFlag, lmqClusterFlag,
+		},
+		run: func(c *invocation) error { return c.resetOffsets(endOfQueue) },
+	},
 }
 
 // endOfQueue is the timestamp that means "after the last message".
@@ -80,7 +95,11 @@ func (c *invocation) setOffset(addr, group, topic string, queue int32, offset in
 	}
 	if config["useServerSideResetOffset"] == "true" {
 		_, err = c.node(addr).ResetOffset(c.ctx, &protocol.ResetOffsetRequestHeader{
-			Topic: topic, Group: group, IsForce: true, QueueID: protocol.Some(queue), Offset: protocol.Some(offset),
+			Topic:   topic,
+			Group:   group,
+			IsForce: true,
+			QueueID: protocol.Some(queue),
+			Offset:  protocol.Some(offset),
 		})
 		return err
 	}
@@ -89,7 +108,10 @@ func (c *invocation) setOffset(addr, group, topic string, queue int32, offset in
 			"for whole topics: stop them first, or leave -b and -q out", group, addr))
 	}
 	return c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{
-		ConsumerGroup: group, Topic: topic, QueueID: queue, CommitOffset: offset,
+		ConsumerGroup: group,
+		Topic:         topic,
+		QueueID:       queue,
+		CommitOffset:  offset,
 	})
 }
 
@@ -155,8 +177,12 @@ func (c *invocation) resetAt(addr string, at int64) (map[protocol.MessageQueue]i
 		return c.invoke(ctx, addr, request, successOnly)
 	})
 	return node.ResetOffset(c.ctx, &protocol.ResetOffsetRequestHeader{
-		Topic: c.options["t"], Group: c.options["g"], Timestamp: at, IsForce: c.bool("f", true),
-		QueueID: protocol.Some[int32](-1), Offset: protocol.Some[int64](-1),
+		Topic:     c.options["t"],
+		Group:     c.options["g"],
+		Timestamp: at,
+		IsForce:   c.bool("f", true),
+		QueueID:   protocol.Some[int32](-1),
+		Offset:    protocol.Some[int64](-1),
 	})
 }
 
@@ -188,7 +214,10 @@ func (c *invocation) resetOffline(addrs []string, at int64) error {
 			if force || there <= to {
 				to = there
 				err = c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{
-					ConsumerGroup: group, Topic: topic, QueueID: q.QueueID, CommitOffset: to,
+					ConsumerGroup: group,
+					Topic:         topic,
+					QueueID:       q.QueueID,
+					CommitOffset:  to,
 				})
 			}
 			return c.confirm(err, "%-20.32s  %-20d  %-20d  %-20d  %-20d  %-20d\n", q.BrokerName, q.QueueID, o.BrokerOffset,
@@ -237,7 +266,11 @@ func cloneGroupOffset(c *invocation) error {
 				return nil
 			}
 			return c.commit(addr, &protocol.UpdateConsumerOffsetRequestHeader{
-				ConsumerGroup: to, Topic: topic, QueueID: q.QueueID, CommitOffset: all[q].ConsumerOffset, Logical: protocol.Some(false),
+				ConsumerGroup: to,
+				Topic:         topic,
+				QueueID:       q.QueueID,
+				CommitOffset:  all[q].ConsumerOffset,
+				Logical:       protocol.Some(false),
 			})
 		}))
 	})

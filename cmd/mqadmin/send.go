@@ -63,10 +63,16 @@ func (c *invocation) sendToAny(queues []queue, group string, m *message) (*sendR
 // send sends a message unchanged, including its UNIQ_KEY.
 func (c *invocation) send(to queue, group string, m *message) (*sendResult, error) {
 	request := protocol.NewRequest(protocol.CodeSendMessageV2, &protocol.SendMessageRequestHeader{
-		ProducerGroup: group, Topic: to.Topic, QueueID: to.QueueID, BrokerName: to.BrokerName,
-		DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: autoCreateQueueNums,
-		SysFlag:       m.SysFlag & (protocol.SysFlagCompressed | protocol.SysFlagCompressionMask),
-		BornTimestamp: time.Now().UnixMilli(), Flag: m.Flag, Properties: m.Properties,
+		ProducerGroup:         group,
+		Topic:                 to.Topic,
+		QueueID:               to.QueueID,
+		BrokerName:            to.BrokerName,
+		DefaultTopic:          protocol.TopicAutoCreate,
+		DefaultTopicQueueNums: autoCreateQueueNums,
+		SysFlag:               m.SysFlag & (protocol.SysFlagCompressed | protocol.SysFlagCompressionMask),
+		BornTimestamp:         time.Now().UnixMilli(),
+		Flag:                  m.Flag,
+		Properties:            m.Properties,
 	})
 	request.Body = m.Body
 	resp, err := c.invoke(c.ctx, to.addr, request, sendStatuses)

@@ -223,7 +223,8 @@ func (c *invocation) addLogical(topic string, offsets map[protocol.MessageQueue]
 		begin := offsets[queueOf(topic, first)]
 		end := offsets[queueOf(topic, last)]
 		offsets[logicalQueue(topic, id)] = protocol.TopicOffset{
-			MinOffset: statictopic.Logical(first, begin.MinOffset), MaxOffset: statictopic.Logical(last, end.MaxOffset),
+			MinOffset:           statictopic.Logical(first, begin.MinOffset),
+			MaxOffset:           statictopic.Logical(last, end.MaxOffset),
 			LastUpdateTimestamp: end.LastUpdateTimestamp,
 		}
 	}

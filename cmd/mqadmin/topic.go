@@ -15,49 +15,102 @@ import (
 var topicFlag = flag{"t", "topic", "name of the topic", required}
 
 var topicCommands = []command{
-	{name: "updateTopic", summary: "create a topic, or change it; omitted settings get their defaults", flags: slices.Concat(brokerOrMastersFlags, flags{
-		topicFlag,
-		{"a", "attributes", "changes such as +message.type=FIFO,-reserve.time", 0},
-		{"r", "readQueueNums", "queues to read from, on each broker; default: 8", int32Value},
-		{"w", "writeQueueNums", "queues to write to, on each broker; default: 8", int32Value},
-		{"p", "perm", "permission: 2 write, 4 read, 6 both; default: 6", int64Value},
-		{"o", "order", "true: record at the name servers that its messages are ordered", boolValue},
-		{"u", "unit", "true: it belongs to a unit", boolValue},
-		{"s", "hasUnitSub", "true: units subscribe to it", boolValue},
-	}), run: updateTopic},
-	{name: "updateTopicList", summary: "create or change the topics of a file", flags: slices.Concat(brokerOrMastersFlags, flags{
-		{"f", "filename", "the file: a JSON list of topics, with the names of exportMetadata", required},
-	}), run: updateTopicList},
-	{name: "deleteTopic", summary: "delete a topic of a cluster with its messages", flags: flags{
-		topicFlag, {"c", "clusterName", "the cluster", required},
-	}, run: deleteTopic},
-	{name: "updateTopicPerm", summary: "change the permission of a topic", flags: slices.Concat(brokerOrClusterFlags, flags{
-		topicFlag, {"p", "perm", "2 write, 4 read, 6 both", required | int64Value},
-	}), run: updateTopicPerm},
-	{name: "topicRoute", summary: "show which brokers have a topic", flags: flags{
-		topicFlag, {"l", "list", "as a table", noValue},
-	}, run: topicRoute},
-	{name: "topicStatus", summary: "show the minimum and maximum offsets of the queues of a topic", flags: flags{
-		topicFlag, {"c", "cluster", "query the brokers in the route of this cluster or topic instead", 0},
-	}, run: topicStatus},
+	{
+		name:    "updateTopic",
+		summary: "create a topic, or change it; omitted settings get their defaults",
+		flags: slices.Concat(brokerOrMastersFlags, flags{
+			topicFlag,
+			{"a", "attributes", "changes such as +message.type=FIFO,-reserve.time", 0},
+			{"r", "readQueueNums", "queues to read from, on each broker; default: 8", int32Value},
+			{"w", "writeQueueNums", "queues to write to, on each broker; default: 8", int32Value},
+			{"p", "perm", "permission: 2 write, 4 read, 6 both; default: 6", int64Value},
+			{"o", "order", "true: record at the name servers that its messages are ordered", boolValue},
+			{"u", "unit", "true: it belongs to a unit", boolValue},
+			{"s", "hasUnitSub", "true: units subscribe to it", boolValue},
+		}),
+		run: updateTopic,
+	},
+	{
+		name:    "updateTopicList",
+		summary: "create or change the topics of a file",
+		flags: slices.Concat(brokerOrMastersFlags, flags{
+			{"f", "filename", "the file: a JSON list of topics, with the names of exportMetadata", required},
+		}),
+		run: updateTopicList,
+	},
+	{
+		name:    "deleteTopic",
+		summary: "delete a topic of a cluster with its messages",
+		flags: flags{
+			topicFlag, {"c", "clusterName", "the cluster", required},
+		},
+		run: deleteTopic,
+	},
+	{
+		name:    "updateTopicPerm",
+		summary: "change the permission of a topic",
+		flags: slices.Concat(brokerOrClusterFlags, flags{
+			topicFlag, {"p", "perm", "2 write, 4 read, 6 both", required | int64Value},
+		}),
+		run: updateTopicPerm,
+	},
+	{
+		name:    "topicRoute",
+		summary: "show which brokers have a topic",
+		flags: flags{
+			topicFlag, {"l", "list", "as a table", noValue},
+		},
+		run: topicRoute,
+	},
+	{
+		name:    "topicStatus",
+		summary: "show the minimum and maximum offsets of the queues of a topic",
+		flags: flags{
+			topicFlag, {"c", "cluster", "query the brokers in the route of this cluster or topic instead", 0},
+		},
+		run: topicStatus,
+	},
 	{name: "topicClusterList", summary: "show which clusters have a topic", flags: flags{topicFlag}, run: topicClusterList},
-	{name: "topicList", summary: "list all topics", flags: flags{
-		{"c", "clusterModel", "with cluster and consumer groups", noValue},
-	}, run: topicList},
-	{name: "updateOrderConf", summary: "record at the name servers on which queues a topic is ordered", flags: flags{
-		topicFlag,
-		{"v", "orderConf", "queues of each broker: broker-a:8;broker-b:8", 0},
-		{"m", "method", "put, get or delete", required},
-	}, run: updateOrderConf},
-	{name: "allocateMQ", summary: "show how the queues would be allocated to the members of a group", flags: flags{
-		topicFlag, {"i", "ipList", "the members, separated by commas", required},
-	}, run: allocateQueues},
-	{name: "updateStaticTopic", summary: "create a static topic, whose queue count is independent of the brokers, or add queues to it",
+	{
+		name:    "topicList",
+		summary: "list all topics",
+		flags: flags{
+			{"c", "clusterModel", "with cluster and consumer groups", noValue},
+		},
+		run: topicList,
+	},
+	{
+		name:    "updateOrderConf",
+		summary: "record at the name servers on which queues a topic is ordered",
+		flags: flags{
+			topicFlag,
+			{"v", "orderConf", "queues of each broker: broker-a:8;broker-b:8", 0},
+			{"m", "method", "put, get or delete", required},
+		},
+		run: updateOrderConf,
+	},
+	{
+		name:    "allocateMQ",
+		summary: "show how the queues would be allocated to the members of a group",
+		flags: flags{
+			topicFlag, {"i", "ipList", "the members, separated by commas", required},
+		},
+		run: allocateQueues,
+	},
+	{
+		name:    "updateStaticTopic",
+		summary: "create a static topic, whose queue count is independent of the brokers, or add queues to it",
 		flags: slices.Concat(staticFlags, flags{
 			{"qn", "totalQueueNum", "total number of queues on all brokers", required | int32Value},
-		}), run: updateStaticTopic},
-	{name: "remappingStaticTopic", summary: "move the queues of a static topic to these brokers, distributed evenly",
-		flags: staticFlags, run: remappingStaticTopic},
+		}),
+		run: updateStaticTopic,
+	},
+	{
+		name:    "remappingStaticTopic",
+		summary: "move the queues of a static topic to these brokers, distributed evenly",
+		flags:   staticFlags,
+		run:     remappingStaticTopic,
+	},
 }
 
 const routeRow = "%-45v %-32v %-50v %-10v %-11v %-5v\n"
@@ -233,8 +286,15 @@ func allocateQueues(c *invocation) error {
 // topicHeader returns the header that creates a topic like t. changes are those of attributes: +key=value,-key.
 func topicHeader(t *protocol.TopicConfig, changes string) *protocol.CreateTopicRequestHeader {
 	return &protocol.CreateTopicRequestHeader{
-		Topic: t.TopicName, DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: t.ReadQueueNums, WriteQueueNums: t.WriteQueueNums,
-		Perm: t.Perm, TopicFilterType: protocol.SingleTag, TopicSysFlag: t.TopicSysFlag, Order: t.Order, Attributes: protocol.Some(changes),
+		Topic:           t.TopicName,
+		DefaultTopic:    protocol.TopicAutoCreate,
+		ReadQueueNums:   t.ReadQueueNums,
+		WriteQueueNums:  t.WriteQueueNums,
+		Perm:            t.Perm,
+		TopicFilterType: protocol.SingleTag,
+		TopicSysFlag:    t.TopicSysFlag,
+		Order:           t.Order,
+		Attributes:      protocol.Some(changes),
 	}
 }
 
@@ -286,7 +346,11 @@ func updateTopic(c *invocation) error {
 		return err
 	}
 	t := topicHeader(&protocol.TopicConfig{
-		TopicName: c.options["t"], ReadQueueNums: c.int32("r", 8), WriteQueueNums: c.int32("w", 8), Perm: perm, Order: c.bool("o", false),
+		TopicName:      c.options["t"],
+		ReadQueueNums:  c.int32("r", 8),
+		WriteQueueNums: c.int32("w", 8),
+		Perm:           perm,
+		Order:          c.bool("o", false),
 	}, c.options["a"])
 	if c.bool("u", false) {
 		t.TopicSysFlag |= topicFlagUnit

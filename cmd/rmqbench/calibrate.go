@@ -72,7 +72,10 @@ func (s *state) calibrate(f calibrateFlags) error {
 	load := calibrate.LoadAverage()
 	began := time.Now()
 	c, err := calibrate.Measure(s.stop.listen(), calibrate.Options{
-		Dir: f.data, Quick: f.quick, Command: echo, Notice: s.note,
+		Dir:     f.data,
+		Quick:   f.quick,
+		Command: echo,
+		Notice:  s.note,
 	})
 	if err != nil {
 		return err

@@ -207,8 +207,14 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 		return faults.Fault{}, i18n.Errorf("name an action, for example: rmqbench cluster fault kill master of broker-a --for 5s")
 	}
 	fault := faults.Fault{
-		Action: faults.Action(args[0]), Target: strings.Join(args[1:], " "),
-		For: f.duration, Peers: f.from, Way: f.way, By: f.by, Files: f.files, Damage: faults.Damage(f.damage),
+		Action: faults.Action(args[0]),
+		Target: strings.Join(args[1:], " "),
+		For:    f.duration,
+		Peers:  f.from,
+		Way:    f.way,
+		By:     f.by,
+		Files:  f.files,
+		Damage: faults.Damage(f.damage),
 	}
 	if f.share != "" {
 		var percent float64

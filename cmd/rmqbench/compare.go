@@ -124,8 +124,14 @@ func (s *state) compareOptions(f *compareFlags) (compare.Options, error) {
 	if err != nil {
 		return compare.Options{}, usageError(err)
 	}
-	return compare.Options{Metric: f.metric, Percentiles: f.percentiles, Force: f.force, NoiseFloor: f.aa, MinEffect: effect,
-		Lang: s.language()}, nil
+	return compare.Options{
+		Metric:      f.metric,
+		Percentiles: f.percentiles,
+		Force:       f.force,
+		NoiseFloor:  f.aa,
+		MinEffect:   effect,
+		Lang:        s.language(),
+	}, nil
 }
 
 func (s *state) compare(cmd *cobra.Command, args []string, f *compareFlags) error {

@@ -148,8 +148,12 @@ func (s *state) runRounds(all []*interleavedSeries) error {
 		return err
 	}
 	defer stop()
-	for round, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: f.repeat, Resume: f.resume,
-		CoolDown: f.coolDown, Observer: p}) {
+	for round, err := range runner.Series(ctx, jobs, runner.SeriesOptions{
+		Repeat:   f.repeat,
+		Resume:   f.resume,
+		CoolDown: f.coolDown,
+		Observer: p,
+	}) {
 		if errors.Is(err, runner.ErrUsage) || (err != nil && ctx.Err() == nil) {
 			return worseOutcome(err, p.worst)
 		}

@@ -44,14 +44,18 @@ func main() {
 
 func processState() *state {
 	return &state{
-		args: os.Args[1:], getenv: os.Getenv,
-		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr,
+		args:   os.Args[1:],
+		getenv: os.Getenv,
+		stdin:  os.Stdin,
+		stdout: os.Stdout,
+		stderr: os.Stderr,
 		signals: func() (<-chan os.Signal, func()) {
 			c := make(chan os.Signal, 2)
 			signal.Notify(c, terminationSignals()...)
 			return c, func() { signal.Stop(c) }
 		},
-		exit: os.Exit, mayDownload: true,
+		exit:        os.Exit,
+		mayDownload: true,
 	}
 }
 
@@ -208,8 +212,12 @@ func (s *state) terminalOptions(w io.Writer) (opt tty.Options, isTerminal bool) 
 	if err != nil {
 		width = 80
 	}
-	return tty.Options{Width: width, Color: !s.noColor && tty.ColorWanted(s.getenv),
-		ControlTag: terminal.ControlTag, Lang: s.language()}, true
+	return tty.Options{
+		Width:      width,
+		Color:      !s.noColor && tty.ColorWanted(s.getenv),
+		ControlTag: terminal.ControlTag,
+		Lang:       s.language(),
+	}, true
 }
 
 // screen returns the rendering options for standard output.

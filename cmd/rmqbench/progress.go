@@ -124,11 +124,17 @@ func (p *runPrinter) newView(title string) *liveView {
 		opt.ControlTag = screen.ControlTag
 		opt.Width = func() int { return s.screen().Width } // the window may be resized
 	}
-	return &liveView{display: s.display, live: live.New(w, opt), brief: p.brief, endpoint: p.endpoint, loading: func() {
-		if p.drill {
-			s.stop.drilling.Store(true)
-		}
-	}}
+	return &liveView{
+		display:  s.display,
+		live:     live.New(w, opt),
+		brief:    p.brief,
+		endpoint: p.endpoint,
+		loading: func() {
+			if p.drill {
+				s.stop.drilling.Store(true)
+			}
+		},
+	}
 }
 
 func (v *liveView) LoadStarting(run *results.Run) {

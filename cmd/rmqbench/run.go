@@ -158,10 +158,22 @@ func (s *state) baseOptions(f *runFlags) (runner.Options, error) {
 	node, err := selfCommand("node")
 	calibration, _ := calibrate.File(s.getenv) // without a cache directory, runs have no calibration
 	return runner.Options{
-		Profile: f.profile, Driver: f.driver, Set: f.set, DryRun: f.dryRun,
-		Credentials: runner.Credentials{SecretKey: s.getenv(runner.SecretKeyEnv)}, Calibration: calibration,
-		NodeCommand: node, NodeSchema: cli.Schema{}, Download: s.mayDownload, Notice: s.note,
-		EndLoad: s.stop.loadEnded, Abort: s.stop.abort, BeforeExit: s.stop.beforeExit, History: s.runs, Confirm: s.confirm, Verbose: s.verbose,
+		Profile:     f.profile,
+		Driver:      f.driver,
+		Set:         f.set,
+		DryRun:      f.dryRun,
+		Credentials: runner.Credentials{SecretKey: s.getenv(runner.SecretKeyEnv)},
+		Calibration: calibration,
+		NodeCommand: node,
+		NodeSchema:  cli.Schema{},
+		Download:    s.mayDownload,
+		Notice:      s.note,
+		EndLoad:     s.stop.loadEnded,
+		Abort:       s.stop.abort,
+		BeforeExit:  s.stop.beforeExit,
+		History:     s.runs,
+		Confirm:     s.confirm,
+		Verbose:     s.verbose,
 	}, err
 }
 

@@ -69,8 +69,16 @@ func (r *Reader) Report(at Span, path string, message, suggestion i18n.Message) 
 		message = message.Map(clean)
 		suggestion = suggestion.Map(clean)
 		r.errs = append(r.errs, &Error{
-			File: r.file(at.File).name, Line: at.Line, Column: at.Column, Width: at.Width, Path: path,
-			Message: message.Text, Suggestion: suggestion.Text, message: message, suggestion: suggestion, at: at,
+			File:       r.file(at.File).name,
+			Line:       at.Line,
+			Column:     at.Column,
+			Width:      at.Width,
+			Path:       path,
+			Message:    message.Text,
+			Suggestion: suggestion.Text,
+			message:    message,
+			suggestion: suggestion,
+			at:         at,
 		})
 	}
 }

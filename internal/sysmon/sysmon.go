@@ -90,7 +90,10 @@ func (p *process) sample(now time.Time) *results.NodePoint {
 		p.at = now
 	}
 	point := results.NodePoint{
-		RSSBytes: s.rss, AnonBytes: s.anon, ReadBytes: s.read - p.last.read, WriteBytes: s.write - p.last.write,
+		RSSBytes:   s.rss,
+		AnonBytes:  s.anon,
+		ReadBytes:  s.read - p.last.read,
+		WriteBytes: s.write - p.last.write,
 	}
 	if d := now.Sub(p.at).Seconds(); d > 0 {
 		point.CPU = (s.cpu - p.last.cpu) / d
@@ -121,7 +124,10 @@ func readProcess(pid int) (processStats, error) {
 		return processStats{}, err
 	}
 	s := processStats{
-		cpu: stat.CPUTime(), rss: int64(status.VmRSS), anon: int64(status.RssAnon), file: int64(status.RssFile),
+		cpu:  stat.CPUTime(),
+		rss:  int64(status.VmRSS),
+		anon: int64(status.RssAnon),
+		file: int64(status.RssFile),
 	}
 	if stat.State == "Z" {
 		return processStats{}, os.ErrProcessDone
@@ -138,9 +144,16 @@ func (u *Monitor) Nodes() []results.Node {
 	out := []results.Node{}
 	for _, p := range u.processes {
 		out = append(out, results.Node{
-			Name: p.node.Name, Role: p.node.Role, Address: p.node.Address, Version: p.node.Version,
-			CPUSeconds: p.cpu(), RSSBytes: p.last.rss, AnonBytes: p.last.anon, FileBytes: p.last.file,
-			PeakAnonBytes: p.peakAnon, Command: p.node.Command,
+			Name:          p.node.Name,
+			Role:          p.node.Role,
+			Address:       p.node.Address,
+			Version:       p.node.Version,
+			CPUSeconds:    p.cpu(),
+			RSSBytes:      p.last.rss,
+			AnonBytes:     p.last.anon,
+			FileBytes:     p.last.file,
+			PeakAnonBytes: p.peakAnon,
+			Command:       p.node.Command,
 		})
 	}
 	return out
@@ -174,9 +187,15 @@ func (u *SelfMonitor) Sample(measured bool) *results.NodePoint {
 func (u *SelfMonitor) Generator() results.Generator {
 	p := &u.process
 	return results.Generator{
-		CPUSeconds: p.cpu(), RSSBytes: p.last.rss, PeakBytes: p.peakAnon, MaxProcs: runtime.GOMAXPROCS(0),
-		GCCycles: u.gc.all.Cycles, GCPauseMillis: millis(u.gc.all.Paused), GCMaxPauseMillis: millis(u.gc.all.Longest),
-		MachineCPU: u.cpu.measured.BusyShare(), StealShare: u.cpu.measured.StealShare(),
+		CPUSeconds:       p.cpu(),
+		RSSBytes:         p.last.rss,
+		PeakBytes:        p.peakAnon,
+		MaxProcs:         runtime.GOMAXPROCS(0),
+		GCCycles:         u.gc.all.Cycles,
+		GCPauseMillis:    millis(u.gc.all.Paused),
+		GCMaxPauseMillis: millis(u.gc.all.Longest),
+		MachineCPU:       u.cpu.measured.BusyShare(),
+		StealShare:       u.cpu.measured.StealShare(),
 	}
 }
 
@@ -238,7 +257,8 @@ func (m *cpuMonitor) read() (CPUTimes, bool) {
 	c := stat.CPUTotal
 	idle := c.Idle + c.Iowait
 	return CPUTimes{
-		Idle: idle, Steal: c.Steal,
+		Idle:  idle,
+		Steal: c.Steal,
 		Total: idle + c.User + c.Nice + c.System + c.IRQ + c.SoftIRQ + c.Steal, // guests are part of User
 	}, true
 }

@@ -24,8 +24,11 @@ func (m *TCPMonitor) Sample() map[string]results.Connections {
 		last := m.last[s]
 		if address := s.remote.String(); c.sent != last.sent && m.last != nil {
 			sums[address] = sums[address].Plus(results.Connections{
-				Sent: int64(c.sent - last.sent), Received: int64(c.received - last.received), OutOfOrder: int64(c.outOfOrder - last.outOfOrder),
-				Retransmitted: max(0, int64(int32(c.retransmitted-last.retransmitted))), MinRoundTrip: int64(c.minRoundTrip),
+				Sent:          int64(c.sent - last.sent),
+				Received:      int64(c.received - last.received),
+				OutOfOrder:    int64(c.outOfOrder - last.outOfOrder),
+				Retransmitted: max(0, int64(int32(c.retransmitted-last.retransmitted))),
+				MinRoundTrip:  int64(c.minRoundTrip),
 			})
 		}
 	}

@@ -33,7 +33,10 @@ func (s *Server) Launch(node int, at target.Placement, flags ...string) target.L
 	flags = append(flags, "-XX:+UseG1GC", "-Dorg.slf4j.simpleLogger.showDateTime=true",
 		"-Dorg.slf4j.simpleLogger.dateTimeFormat=yyyy-MM-dd HH:mm:ss.SSS")
 	return target.Launch{
-		Argv: s.java.Command(s.Spec, &s.Spec.Nodes[node], at.Dir, flags...), Settings: s.Spec.BrokerSettings(node, s.Options.Overrides),
-		Version: s.java.Version, ReadyTimeout: readyTimeout, StopTimeout: stopTimeout,
+		Argv:         s.java.Command(s.Spec, &s.Spec.Nodes[node], at.Dir, flags...),
+		Settings:     s.Spec.BrokerSettings(node, s.Options.Overrides),
+		Version:      s.java.Version,
+		ReadyTimeout: readyTimeout,
+		StopTimeout:  stopTimeout,
 	}
 }

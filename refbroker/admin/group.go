@@ -90,7 +90,10 @@ func (c Client) ConsumerOffsets(ctx context.Context) (protocol.ConsumerOffsetTab
 // CommittedOffset returns the offset of a group in a queue. If there is none, it yields RespQueryNotFound.
 func (c Client) CommittedOffset(ctx context.Context, group string, q protocol.MessageQueue) (int64, error) {
 	return c.queryOffset(ctx, protocol.CodeQueryConsumerOffset, &protocol.QueryConsumerOffsetRequestHeader{
-		ConsumerGroup: group, Topic: q.Topic, QueueID: q.QueueID, BrokerName: q.BrokerName,
+		ConsumerGroup: group,
+		Topic:         q.Topic,
+		QueueID:       q.QueueID,
+		BrokerName:    q.BrokerName,
 	})
 }
 

@@ -48,8 +48,10 @@ func brokerCommand() *cobra.Command {
 func (f *brokerFlags) runBroker(cmd *cobra.Command, log *slog.Logger) error {
 	if f.enableProxy {
 		withProxy := &proxyFlags{
-			nodeFlags: nodeFlags{namesrvAddr: f.namesrvAddr, logFlags: f.logFlags}, configPath: f.proxyConfigPath,
-			mode: proxy.Local, brokerConfigPath: f.configFile,
+			nodeFlags:        nodeFlags{namesrvAddr: f.namesrvAddr, logFlags: f.logFlags},
+			configPath:       f.proxyConfigPath,
+			mode:             proxy.Local,
+			brokerConfigPath: f.configFile,
 		}
 		if !f.printAll && !f.printImportant {
 			return f.runAs(cmd, "proxy", withProxy.runProxy)

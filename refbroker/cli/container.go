@@ -42,8 +42,13 @@ type containerConfig struct {
 
 func defaultContainerConfig() containerConfig {
 	return containerConfig{
-		NamesrvAddr: conf.NameServers(), ConfigBlackList: "configBlackList;brokerConfigPaths",
-		BindAddress: "0.0.0.0", ListenPort: 10811, MaxIdle: 120, TLSSettings: remoting.DefaultTLSSettings(), Memory: budget.DefaultSettings(),
+		NamesrvAddr:     conf.NameServers(),
+		ConfigBlackList: "configBlackList;brokerConfigPaths",
+		BindAddress:     "0.0.0.0",
+		ListenPort:      10811,
+		MaxIdle:         120,
+		TLSSettings:     remoting.DefaultTLSSettings(),
+		Memory:          budget.DefaultSettings(),
 	}
 }
 

@@ -121,7 +121,12 @@ func (f *devFlags) port(usual string) string {
 
 func (f *devFlags) config(log *slog.Logger) (refbroker.Config, error) {
 	cfg := refbroker.Config{
-		Proxy: true, AutoCreate: true, MaxDelay: f.maxDelay, Advertise: f.advertise, Dir: f.store, Log: log,
+		Proxy:      true,
+		AutoCreate: true,
+		MaxDelay:   f.maxDelay,
+		Advertise:  f.advertise,
+		Dir:        f.store,
+		Log:        log,
 		NameServer: map[string]string{"bindAddress": f.host, "listenPort": f.port("9876")},
 		Broker:     map[string]string{"bindAddress": f.host, "listenPort": f.port("10911"), "enableMixedMessageType": "true"},
 		// The proxy's port for remoting clients stays closed, because the application under test often needs 8080.

@@ -71,8 +71,11 @@ func servePprof(listener net.Listener, address string, log *slog.Logger) (stop f
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	serving, cancel := context.WithCancel(context.Background())
 	server := &http.Server{
-		Handler: requireOwnHost(mux, listener, address), BaseContext: func(net.Listener) context.Context { return serving },
-		ReadHeaderTimeout: pprofIdleTimeout, IdleTimeout: pprofIdleTimeout, MaxHeaderBytes: 8 << 10,
+		Handler:           requireOwnHost(mux, listener, address),
+		BaseContext:       func(net.Listener) context.Context { return serving },
+		ReadHeaderTimeout: pprofIdleTimeout,
+		IdleTimeout:       pprofIdleTimeout,
+		MaxHeaderBytes:    8 << 10,
 	}
 	server.RegisterOnShutdown(cancel)
 	go func() {

@@ -213,7 +213,9 @@ func dumpCommand(f *storeFlags) *cobra.Command {
 	flags.BoolVar(&d.Body, "body", false, "print the bodies of records")
 	for _, kind := range dumpKinds {
 		dump.AddCommand(&cobra.Command{
-			Use: kind.use + " [DIR]", Short: kind.short, Args: atMostOneDir,
+			Use:     kind.use + " [DIR]",
+			Short:   kind.short,
+			Args:    atMostOneDir,
 			Example: strings.TrimRight("  refbroker store dump "+kind.use+" ~/store "+kind.example, " "),
 			RunE: f.withStore(func(cmd *cobra.Command, dir *inspect.Directory) error {
 				if d.From < 0 || d.Limit < 0 || d.Queue < -1 || (d.Key != "" && !strings.Contains(d.Key, "#")) {

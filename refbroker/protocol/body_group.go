@@ -27,10 +27,17 @@ type SubscriptionGroupConfig struct {
 // NewSubscriptionGroupConfig returns a group with Java's defaults.
 func NewSubscriptionGroupConfig(name string) SubscriptionGroupConfig {
 	return SubscriptionGroupConfig{
-		GroupName: name, ConsumeEnable: true, ConsumeFromMinEnable: true, ConsumeBroadcastEnable: true,
-		RetryQueueNums: 1, RetryMaxTimes: 16, GroupRetryPolicy: GroupRetryPolicy{Type: "CUSTOMIZED"},
-		WhichBrokerWhenConsumeSlowly: 1, NotifyConsumerIDsChangedEnable: true, ConsumeTimeoutMinute: 15,
-		Attributes: map[string]string{},
+		GroupName:                      name,
+		ConsumeEnable:                  true,
+		ConsumeFromMinEnable:           true,
+		ConsumeBroadcastEnable:         true,
+		RetryQueueNums:                 1,
+		RetryMaxTimes:                  16,
+		GroupRetryPolicy:               GroupRetryPolicy{Type: "CUSTOMIZED"},
+		WhichBrokerWhenConsumeSlowly:   1,
+		NotifyConsumerIDsChangedEnable: true,
+		ConsumeTimeoutMinute:           15,
+		Attributes:                     map[string]string{},
 	}
 }
 

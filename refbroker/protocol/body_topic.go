@@ -31,8 +31,12 @@ type TopicConfig struct {
 // NewTopicConfig returns a topic with Java's defaults: 16 queues to read and write.
 func NewTopicConfig(name string) TopicConfig {
 	return TopicConfig{
-		TopicName: name, ReadQueueNums: 16, WriteQueueNums: 16, Perm: PermRead | PermWrite,
-		TopicFilterType: SingleTag, Attributes: map[string]string{},
+		TopicName:       name,
+		ReadQueueNums:   16,
+		WriteQueueNums:  16,
+		Perm:            PermRead | PermWrite,
+		TopicFilterType: SingleTag,
+		Attributes:      map[string]string{},
 	}
 }
 

@@ -110,16 +110,25 @@ func (p *PopInfo) Topic(topic, group string) string { return PopTopic(p.Retry, t
 // AckHeader returns the header that acknowledges the message, which group popped from topic.
 func (p *PopInfo) AckHeader(topic, group string) *AckMessageRequestHeader {
 	return &AckMessageRequestHeader{
-		ConsumerGroup: group, Topic: p.Topic(topic, group), QueueID: p.QueueID, Offset: p.QueueOffset,
-		ExtraInfo: p.String(), BrokerName: p.BrokerName,
+		ConsumerGroup: group,
+		Topic:         p.Topic(topic, group),
+		QueueID:       p.QueueID,
+		Offset:        p.QueueOffset,
+		ExtraInfo:     p.String(),
+		BrokerName:    p.BrokerName,
 	}
 }
 
 // ChangeInvisibleTimeHeader is like AckHeader, but hides the message for another d.
 func (p *PopInfo) ChangeInvisibleTimeHeader(topic, group string, d time.Duration) *ChangeInvisibleTimeRequestHeader {
 	return &ChangeInvisibleTimeRequestHeader{
-		ConsumerGroup: group, Topic: p.Topic(topic, group), QueueID: p.QueueID, Offset: p.QueueOffset,
-		ExtraInfo: p.String(), BrokerName: p.BrokerName, InvisibleTime: d.Milliseconds(),
+		ConsumerGroup: group,
+		Topic:         p.Topic(topic, group),
+		QueueID:       p.QueueID,
+		Offset:        p.QueueOffset,
+		ExtraInfo:     p.String(),
+		BrokerName:    p.BrokerName,
+		InvisibleTime: d.Milliseconds(),
 	}
 }
 
@@ -149,8 +158,14 @@ func (h *PopMessageResponseHeader) Info(m *Message, broker string) (PopInfo, err
 		return ParsePopInfo(text)
 	}
 	p := PopInfo{
-		StartOffset: m.QueueOffset, PopTime: h.PopTime, InvisibleTime: h.InvisibleTime, ReviveQueueID: h.ReviveQueueID,
-		Retry: popRetryOf(m.Topic), BrokerName: broker, QueueID: m.QueueID, QueueOffset: m.QueueOffset,
+		StartOffset:   m.QueueOffset,
+		PopTime:       h.PopTime,
+		InvisibleTime: h.InvisibleTime,
+		ReviveQueueID: h.ReviveQueueID,
+		Retry:         popRetryOf(m.Topic),
+		BrokerName:    broker,
+		QueueID:       m.QueueID,
+		QueueOffset:   m.QueueOffset,
 	}
 	prefix := fmt.Sprintf("%d %d ", p.Retry, m.QueueID)
 	for one := range strings.SplitSeq(h.StartOffsetInfo, ";") {

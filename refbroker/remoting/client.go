@@ -195,7 +195,11 @@ func (cl *Client) Dial(ctx context.Context, addr string) (*Conn, error) {
 // with the result.
 func (cl *Client) startConn(addr string, onDial func(error)) (*Conn, error) {
 	c := newConn(cl.opts.Log, cl.routes, connLimits{
-		frame: cl.opts.frame, idle: cl.opts.Idle, pending: clientPending, inFlight: cl.opts.MaxInFlight, budget: cl.opts.Budget,
+		frame:    cl.opts.frame,
+		idle:     cl.opts.Idle,
+		pending:  clientPending,
+		inFlight: cl.opts.MaxInFlight,
+		budget:   cl.opts.Budget,
 	})
 	c.encoding = &cl.opts.Encoding
 	c.target = addr

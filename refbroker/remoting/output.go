@@ -160,8 +160,15 @@ func (c *Conn) send(out *protocol.Command, body bodyPart) {
 	}
 	parts := len(o.parts)
 	if err := o.append(out, body); err != nil {
-		*out = protocol.Command{Status: protocol.RespSystemError, Remark: err.Error(), Opaque: out.Opaque, Flag: out.Flag,
-			Language: out.Language, Version: out.Version, Encoding: out.Encoding}
+		*out = protocol.Command{
+			Status:   protocol.RespSystemError,
+			Remark:   err.Error(),
+			Opaque:   out.Opaque,
+			Flag:     out.Flag,
+			Language: out.Language,
+			Version:  out.Version,
+			Encoding: out.Encoding,
+		}
 		o.append(out, bodyPart{}) //nolint:errcheck // a few bytes always fit
 	}
 	c.accountOutput()

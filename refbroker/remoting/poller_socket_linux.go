@@ -48,8 +48,12 @@ type polledSocket struct {
 // newPolledSocket takes over the socket of tcp. After an error tcp is unchanged.
 func newPolledSocket(p *poller, c *Conn, tcp *net.TCPConn) (*polledSocket, error) {
 	s := &polledSocket{
-		Conn: tcp, poller: p, conn: c,
-		readable: make(chan struct{}, 1), writable: make(chan struct{}, 1), returned: make(chan error, 1),
+		Conn:     tcp,
+		poller:   p,
+		conn:     c,
+		readable: make(chan struct{}, 1),
+		writable: make(chan struct{}, 1),
+		returned: make(chan error, 1),
 	}
 	var dupErr error
 	err := c.raw.Control(func(fd uintptr) { s.fd, dupErr = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0) })

@@ -128,8 +128,13 @@ func (s *Server) acceptLoop(l net.Listener) {
 // startConn serves an accepted socket on its own goroutine.
 func (s *Server) startConn(nc net.Conn) {
 	c := newConn(s.opts.Log, s.routes, connLimits{
-		frame: s.opts.frame, idle: s.opts.Idle, pause: pausePending, pending: s.opts.pending, inFlight: maxSlots, blocking: true,
-		budget: s.opts.Budget,
+		frame:    s.opts.frame,
+		idle:     s.opts.Idle,
+		pause:    pausePending,
+		pending:  s.opts.pending,
+		inFlight: maxSlots,
+		blocking: true,
+		budget:   s.opts.Budget,
 	})
 	c.encoding = s.opts.encoding
 	if s.pollers.limit > 0 {

@@ -74,7 +74,8 @@ func Conclusion(c *results.Capacity, l locale.Language) (status results.Status, 
 
 func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 	v := &doc.Document{
-		Lang: l, Kind: l.Sprintf("rmqbench capacity"),
+		Lang:  l,
+		Kind:  l.Sprintf("rmqbench capacity"),
 		Title: l.Sprintf("Capacity of %s for %s", locale.Clean(c.Profile.Name), locale.Clean(c.Workload.Name)),
 		Facts: []doc.Fact{
 			{l.Sprintf("Thresholds"), locale.Clean(strings.Join(c.Thresholds, " · "))},
@@ -82,7 +83,8 @@ func newDocument(l locale.Language, c *results.Capacity) *doc.Document {
 			{l.Sprintf("Started"), c.Started.UTC().Format("2006-01-02 15:04:05 UTC")},
 			{l.Sprintf("Steps"), strconv.Itoa(len(c.Steps))},
 		},
-		Headlines: headlines(l, c), Charts: []string{"capacity"},
+		Headlines: headlines(l, c),
+		Charts:    []string{"capacity"},
 	}
 	v.Status, v.Mark, v.Verdict, v.Sentence = verdict(l, c)
 	v.Summary = describeBottleneck(l, c)
@@ -207,8 +209,11 @@ func latencyName(l locale.Language, of results.CapacityLatency) string {
 // stepsSection lists every run, including invalid ones.
 func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 	of := c.LimitingLatency()
-	t := doc.Table{Caption: l.Sprintf("All runs in chronological order, with their %s", latencyName(l, of)), TextColumns: 1,
-		Head: l.Headings("Run", "Offered", "Throughput", "p50", "", "Result")}
+	t := doc.Table{
+		Caption:     l.Sprintf("All runs in chronological order, with their %s", latencyName(l, of)),
+		TextColumns: 1,
+		Head:        l.Headings("Run", "Offered", "Throughput", "p50", "", "Result"),
+	}
 	t.Head[4] = locale.Clean(of.Metric)
 	if of.Metric == "p50" {
 		t.Head[4] = "p90"
@@ -224,8 +229,14 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 	if len(t.Rows) == 0 {
 		return &doc.Section{ID: "runs", Title: l.Sprintf("Runs"), Lead: []string{l.Sprintf("No run finished.")}, Brief: true}
 	}
-	return &doc.Section{ID: "runs", Title: l.Sprintf("Runs"), Brief: true, Tables: []doc.Table{t}, Lead: []string{
-		l.Sprintf("A rate passes once it was met one time more than missed, and fails once it was missed two times more than met. An invalid run says nothing about the target and is repeated. Each run is stored in the directory of its name.")}}
+	return &doc.Section{
+		ID:     "runs",
+		Title:  l.Sprintf("Runs"),
+		Brief:  true,
+		Tables: []doc.Table{t},
+		Lead: []string{
+			l.Sprintf("A rate passes once it was met one time more than missed, and fails once it was missed two times more than met. An invalid run says nothing about the target and is repeated. Each run is stored in the directory of its name.")},
+	}
 }
 
 func outcomeText(l locale.Language, s results.CapacityStep) string {
@@ -242,11 +253,15 @@ func machineSection(l locale.Language, c *results.Capacity) *doc.Section {
 	if e.Cores == 0 {
 		return nil
 	}
-	return &doc.Section{ID: "machine", Title: l.Sprintf("Machine"), Facts: []doc.Fact{
-		{l.Sprintf("CPU"), locale.Clean(e.CPU)}, {l.Sprintf("Cores"), strconv.Itoa(e.Cores)}, {l.Sprintf("Memory"), present.Memory(l, e.MemoryBytes)},
-		{l.Sprintf("System"), locale.Clean(e.OS)}, {l.Sprintf("Kernel"), locale.Clean(e.Kernel)},
-		{l.Sprintf("File system"), present.OrUnknown(l, e.Filesystem)},
-	}}
+	return &doc.Section{
+		ID:    "machine",
+		Title: l.Sprintf("Machine"),
+		Facts: []doc.Fact{
+			{l.Sprintf("CPU"), locale.Clean(e.CPU)}, {l.Sprintf("Cores"), strconv.Itoa(e.Cores)}, {l.Sprintf("Memory"), present.Memory(l, e.MemoryBytes)},
+			{l.Sprintf("System"), locale.Clean(e.OS)}, {l.Sprintf("Kernel"), locale.Clean(e.Kernel)},
+			{l.Sprintf("File system"), present.OrUnknown(l, e.Filesystem)},
+		},
+	}
 }
 
 // reproduceSection shows the command that repeats the search.
@@ -269,8 +284,11 @@ func reproduceSection(l locale.Language, c *results.Capacity) *doc.Section {
 	}
 	words = append(words, "--tolerance", number(c.Tolerance), "--headroom", number(c.Inputs.Headroom),
 		"--retention", length(c.Inputs.Retention), "--backlog", number(c.Inputs.Backlog), "--outage", length(c.Inputs.Outage))
-	s := &doc.Section{ID: "reproduce", Title: l.Sprintf("How to reproduce this search"),
-		Code: []doc.Code{{Title: l.Sprintf("Command"), Text: present.Command(words)}}}
+	s := &doc.Section{
+		ID:    "reproduce",
+		Title: l.Sprintf("How to reproduce this search"),
+		Code:  []doc.Code{{Title: l.Sprintf("Command"), Text: present.Command(words)}},
+	}
 	if took := c.Finished.Sub(c.Started); took > 0 { // negative until the search has ended
 		s.Lead = []string{l.Sprintf("It took %s.", locale.LongDuration(took))}
 	}
@@ -353,18 +371,30 @@ func latencyChart(l locale.Language, c *results.Capacity) *chart.Chart {
 		}
 	}
 	if of.Bound > 0 {
-		ch.Series = append(ch.Series, chart.Series{Label: l.Sprintf("limit on %s", locale.Clean(of.Metric)), Style: chart.Reference,
-			Points: plotter.XYs{{X: from, Y: of.Bound}, {X: to, Y: of.Bound}}})
+		ch.Series = append(ch.Series, chart.Series{
+			Label:  l.Sprintf("limit on %s", locale.Clean(of.Metric)),
+			Style:  chart.Reference,
+			Points: plotter.XYs{{X: from, Y: of.Bound}, {X: to, Y: of.Bound}},
+		})
 	}
 	if knee, _, ok := kneeRange(c); ok {
 		ch.Series = append(ch.Series,
-			chart.Series{Label: l.Sprintf("knee at %s", locale.Rate(knee.rate)), Style: chart.Reference, Dots: true, Rings: true,
-				Points: plotter.XYs{{X: knee.rate, Y: max(1, knee.at)}}})
+			chart.Series{
+				Label:  l.Sprintf("knee at %s", locale.Rate(knee.rate)),
+				Style:  chart.Reference,
+				Dots:   true,
+				Rings:  true,
+				Points: plotter.XYs{{X: knee.rate, Y: max(1, knee.at)}},
+			})
 	}
 	if c.Result.Rate > 0 {
 		ch.Markers = []chart.Marker{{At: c.Result.Rate, Label: l.Sprintf("highest rate %s", locale.Rate(c.Result.Rate))}}
-		ch.Shades = []chart.Shade{{Label: l.Sprintf("rates that meet the thresholds"), Style: chart.Met, Opacity: 0.12,
-			Boxes: []chart.Box{{From: from, To: c.Result.Rate}}}}
+		ch.Shades = []chart.Shade{{
+			Label:   l.Sprintf("rates that meet the thresholds"),
+			Style:   chart.Met,
+			Opacity: 0.12,
+			Boxes:   []chart.Box{{From: from, To: c.Result.Rate}},
+		}}
 	}
 	ch.X = func(ticks int) chart.Scale { return chart.RateScale(from, to, ticks) }
 	ch.Y = chart.LatencyScale(chart.Range(ch.Series))

@@ -112,8 +112,13 @@ func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 		}
 		t.AddIf(r.Exhausted, resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit), limit, share, doc.Prose(word))
 	}
-	s := doc.Section{ID: "resources", Title: l.Sprintf("Bottleneck"), Brief: true, Lead: []string{
-		l.Sprintf("Averages over the phase, in the run at the lowest rate that failed. A resource counts as exhausted at 90%% of its limit.")}}
+	s := doc.Section{
+		ID:    "resources",
+		Title: l.Sprintf("Bottleneck"),
+		Brief: true,
+		Lead: []string{
+			l.Sprintf("Averages over the phase, in the run at the lowest rate that failed. A resource counts as exhausted at 90%% of its limit.")},
+	}
 	if c.Result.Missed == 0 && c.Result.Unmeasurable == 0 {
 		s.Lead = []string{l.Sprintf("Averages over the phase, in the run at the highest rate. No rate failed.")}
 	}
@@ -171,9 +176,13 @@ func describeMeasurement(l locale.Language, c *results.Capacity) string {
 func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 	p := c.Plan
 	usable := c.Plan.PerBroker * (1 - c.Inputs.Headroom)
-	one := planItem{name: l.Sprintf("Master brokers"), value: formatNodes(l, p, 1), measured: describeMeasurement(l, c),
+	one := planItem{
+		name:     l.Sprintf("Master brokers"),
+		value:    formatNodes(l, p, 1),
+		measured: describeMeasurement(l, c),
 		formula: l.Sprintf("%s ÷ (%s per broker × %s) = %s, rounded up to %d, plus one spare", locale.Rate(p.Target), locale.Rate(p.PerBroker),
-			locale.Percent(1-c.Inputs.Headroom), locale.Decimal(p.Target/usable), p.Needed)}
+			locale.Percent(1-c.Inputs.Headroom), locale.Decimal(p.Target/usable), p.Needed),
+	}
 	if p.MinBrokers < p.MaxBrokers {
 		one.value += l.Sprintf("; sizes and times are for %d", p.Brokers)
 	}
@@ -183,8 +192,12 @@ func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 	if c.Replicas <= 1 {
 		return []planItem{one}
 	}
-	return []planItem{one, {name: l.Sprintf("Nodes with all replicas"), value: formatNodes(l, p, c.Replicas),
-		formula: l.Sprintf("%d brokers × %d replicas", p.Brokers, c.Replicas), measured: describeMeasurement(l, c)}}
+	return []planItem{one, {
+		name:     l.Sprintf("Nodes with all replicas"),
+		value:    formatNodes(l, p, c.Replicas),
+		formula:  l.Sprintf("%d brokers × %d replicas", p.Brokers, c.Replicas),
+		measured: describeMeasurement(l, c),
+	}}
 }
 
 func planDisk(l locale.Language, c *results.Capacity) []planItem {
@@ -192,8 +205,11 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 	kept := formatPlanTime(l, c.Inputs.Retention)
 	m := c.PlanStep()
 	if p.StoredBytes == 0 || m == nil {
-		return []planItem{{name: l.Sprintf("Disk"), value: l.Sprintf("not known"),
-			measured: l.Sprintf("nothing: the brokers did not report how much they stored")}}
+		return []planItem{{
+			name:     l.Sprintf("Disk"),
+			value:    l.Sprintf("not known"),
+			measured: l.Sprintf("nothing: the brokers did not report how much they stored"),
+		}}
 	}
 	size := locale.Bytes(int64(p.StoredBytes))
 	stored := l.Sprintf("run %s: the commit log grew by %s per message; consume queue and index take the rest", locale.Clean(m.Dir),
@@ -216,8 +232,11 @@ func planMemory(l locale.Language, c *results.Capacity) []planItem {
 	p := c.Plan
 	m := c.PlanStep()
 	if m == nil || p.AnonBytes == 0 {
-		return []planItem{{name: l.Sprintf("Memory of a broker"), value: l.Sprintf("not known"),
-			measured: l.Sprintf("nothing: the brokers' processes were not monitored")}}
+		return []planItem{{
+			name:     l.Sprintf("Memory of a broker"),
+			value:    l.Sprintf("not known"),
+			measured: l.Sprintf("nothing: the brokers' processes were not monitored"),
+		}}
 	}
 	return []planItem{{l.Sprintf("Memory of a broker"), locale.Bytes(int64(p.AnonBytes + p.CacheBytes)),
 		l.Sprintf("%s of anonymous RSS + %s of page cache, for consumers up to 60 s behind", locale.Bytes(int64(p.AnonBytes)),
@@ -234,8 +253,11 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 		return nil
 	}
 	if p.DrainRate == 0 || d == nil {
-		return []planItem{{name: l.Sprintf("Time to drain a backlog"), value: l.Sprintf("not known"),
-			measured: l.Sprintf("nothing: no backlog was drained in this search")}}
+		return []planItem{{
+			name:     l.Sprintf("Time to drain a backlog"),
+			value:    l.Sprintf("not known"),
+			measured: l.Sprintf("nothing: no backlog was drained in this search"),
+		}}
 	}
 	speed := locale.Rate(p.DrainRate)
 	target := locale.Rate(p.Target)
@@ -244,9 +266,13 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 	if !d.Done {
 		from = l.Sprintf("%s; some were left at its end", from)
 	}
-	all = []planItem{{name: l.Sprintf("Rate at which a backlog drains"), value: speed, measured: from,
+	all = []planItem{{
+		name:     l.Sprintf("Rate at which a backlog drains"),
+		value:    speed,
+		measured: from,
 		formula: l.Sprintf("%s deliveries per second ÷ %s per message ÷ %s × %s", locale.Count(int64(d.Rate)), locale.Decimal(d.PerMessage),
-			l.Plural(int64(max(1, c.Brokers)), "broker"), l.Plural(int64(p.Needed), "broker"))}}
+			l.Plural(int64(max(1, c.Brokers)), "broker"), l.Plural(int64(p.Needed), "broker")),
+	}}
 	if p.Needed > c.Brokers {
 		all[0].extrapolated = l.Sprintf("there are more consumers when there are more brokers")
 	}

@@ -70,8 +70,13 @@ func (c *Comparison) overlayChart(name, title string, of func(*timeline.Timeline
 	for _, r := range c.runs() {
 		end = max(end, r.End)
 	}
-	ch := &chart.Chart{Name: name, Title: title, Bands: c.variants[0].countedRuns()[0].Bands(), Series: c.seriesOfRuns(of),
-		X: chart.TimeAxis{To: end}.Scale}
+	ch := &chart.Chart{
+		Name:   name,
+		Title:  title,
+		Bands:  c.variants[0].countedRuns()[0].Bands(),
+		Series: c.seriesOfRuns(of),
+		X:      chart.TimeAxis{To: end}.Scale,
+	}
 	return ch.Fit(c.l, unit)
 }
 

@@ -20,7 +20,9 @@ func (c *Comparison) document() *doc.Document {
 	labels := present.Map(c.variants, labelOf)
 	run := c.variants[0].runs[0].Run
 	v := &doc.Document{
-		Lang: c.l, Kind: c.l.Sprintf("rmqbench comparison"), Title: titleOf(c.l, labels),
+		Lang:    c.l,
+		Kind:    c.l.Sprintf("rmqbench comparison"),
+		Title:   titleOf(c.l, labels),
 		Charts:  []string{"compare-percentiles", "compare-end-to-end"},
 		Reasons: slices.Concat(c.blockers, c.warnings),
 		Facts: []doc.Fact{{c.l.Sprintf("Compared with"), labels[0]}, {c.l.Sprintf("Workload"), locale.Clean(run.Workload.Name)},
@@ -344,8 +346,12 @@ func (c *Comparison) explainRatios() string {
 }
 
 func (c *Comparison) phasesSection() *doc.Section {
-	s := doc.Section{ID: "phases", Title: c.l.Sprintf("Phases"), Brief: true,
-		Charts: []string{"compare-p99", "compare-p50", "compare-rate", "compare-lag"}}
+	s := doc.Section{
+		ID:     "phases",
+		Title:  c.l.Sprintf("Phases"),
+		Brief:  true,
+		Charts: []string{"compare-p99", "compare-p50", "compare-rate", "compare-lag"},
+	}
 	s.Lead = []string{c.l.Sprintf("Medians over the runs. Latencies count from the intended time unless the name says otherwise. ↓ lower is better, ↑ higher is better.")}
 	if len(c.variants) < manyVariants {
 		s.Lead = append(s.Lead, c.explainRatios())
@@ -362,15 +368,23 @@ func (c *Comparison) phasesSection() *doc.Section {
 }
 
 func (c *Comparison) wholeRunSection() *doc.Section {
-	return &doc.Section{ID: "whole", Title: c.l.Sprintf("Whole run"), Brief: true, Charts: []string{"compare-cpu", "compare-memory"},
-		Tables: []doc.Table{c.table(c.l.Sprintf("Resources and ledger"), c.metricsInPhase("", true))}}
+	return &doc.Section{
+		ID:     "whole",
+		Title:  c.l.Sprintf("Whole run"),
+		Brief:  true,
+		Charts: []string{"compare-cpu", "compare-memory"},
+		Tables: []doc.Table{c.table(c.l.Sprintf("Resources and ledger"), c.metricsInPhase("", true))},
+	}
 }
 
 // runsSection lists every run with its value of the headline metric.
 func (c *Comparison) runsSection() *doc.Section {
 	m, _ := c.headlineMetric()
-	t := doc.Table{Caption: c.l.Sprintf("What was compared"), TextColumns: 3,
-		Head: append(c.l.Headings("Variant", "Run", "Verdict"), locale.Clean(m.Name))}
+	t := doc.Table{
+		Caption:     c.l.Sprintf("What was compared"),
+		TextColumns: 3,
+		Head:        append(c.l.Headings("Variant", "Run", "Verdict"), locale.Clean(m.Name)),
+	}
 	for _, s := range c.variants {
 		for _, g := range s.runs {
 			word := string(g.Run.Result())
@@ -391,8 +405,14 @@ func (c *Comparison) runsSection() *doc.Section {
 	if pause := c.describePauses(); pause != "" {
 		caveats = append(caveats, pause)
 	}
-	return &doc.Section{ID: "runs", Title: c.l.Sprintf("Runs"), Brief: true, Caveats: caveats, Tables: []doc.Table{t},
-		Charts: []string{"compare-runs"}}
+	return &doc.Section{
+		ID:      "runs",
+		Title:   c.l.Sprintf("Runs"),
+		Brief:   true,
+		Caveats: caveats,
+		Tables:  []doc.Table{t},
+		Charts:  []string{"compare-runs"},
+	}
 }
 
 // reportURL returns the URL of a run's report relative to dir. It is "" if the report does not exist, or is
@@ -467,8 +487,11 @@ func (c *Comparison) noiseFloorSection() *doc.Section {
 	if !c.opt.NoiseFloor {
 		return nil
 	}
-	t := doc.Table{Caption: c.l.Sprintf("Minimum detectable changes"), TextColumns: 1,
-		Head: c.l.Headings("", "Median", "Ratio of A to A", "Detectable", "Result")}
+	t := doc.Table{
+		Caption:     c.l.Sprintf("Minimum detectable changes"),
+		TextColumns: 1,
+		Head:        c.l.Headings("", "Median", "Ratio of A to A", "Detectable", "Result"),
+	}
 	alarms := 0
 	for _, m := range c.metrics {
 		if !isPrincipal(m) {

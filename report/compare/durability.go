@@ -33,11 +33,19 @@ func (c *Comparison) describeUnequalPromises() string {
 
 // promisesSection shows what an acknowledgement means in each variant, and what clients did in place of a server.
 func (c *Comparison) promisesSection() *doc.Section {
-	section := doc.Section{ID: "durability", Title: c.l.Sprintf("Durability"), Brief: true, Lead: []string{c.l.Sprintf(
-		"An acknowledged message is on one node (memory), synced to the disk of one node (fsync), or on at least two nodes (replicated). " +
-			"--set durability=LEVEL requests the same of all targets.")}}
-	t := doc.Table{Caption: c.l.Sprintf("Promises and their settings"), TextColumns: 5,
-		Head: c.l.Headings("Variant", "Broker", "Driver", "Durability", "Settings")}
+	section := doc.Section{
+		ID:    "durability",
+		Title: c.l.Sprintf("Durability"),
+		Brief: true,
+		Lead: []string{c.l.Sprintf(
+			"An acknowledged message is on one node (memory), synced to the disk of one node (fsync), or on at least two nodes (replicated). " +
+				"--set durability=LEVEL requests the same of all targets.")},
+	}
+	t := doc.Table{
+		Caption:     c.l.Sprintf("Promises and their settings"),
+		TextColumns: 5,
+		Head:        c.l.Headings("Variant", "Broker", "Driver", "Durability", "Settings"),
+	}
 	for _, s := range c.variants {
 		r := s.promised()
 		if r == nil {

@@ -64,8 +64,13 @@ func (c *Comparison) hasGap(kind, gap string) bool {
 // faultsSection compares the medians for each kind of fault. It returns nil if there
 // were no faults.
 func (c *Comparison) faultsSection() *doc.Section {
-	s := doc.Section{ID: "faults", Title: c.l.Sprintf("Faults"), Brief: true, Lead: []string{
-		c.l.Sprintf("The duration of the outage, as medians over the runs. A run with several faults of one kind counts with their median. The rows that begin with “…” are the parts of the producers' outage. New clients fetch the route and connect for every attempt, so their outage is due to the cluster alone.")}}
+	s := doc.Section{
+		ID:    "faults",
+		Title: c.l.Sprintf("Faults"),
+		Brief: true,
+		Lead: []string{
+			c.l.Sprintf("The duration of the outage, as medians over the runs. A run with several faults of one kind counts with their median. The rows that begin with “…” are the parts of the producers' outage. New clients fetch the route and connect for every attempt, so their outage is due to the cluster alone.")},
+	}
 	for _, kind := range c.faultKinds() {
 		s.Tables = append(s.Tables, c.faultTable(kind))
 	}

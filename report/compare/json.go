@@ -41,11 +41,20 @@ func (c *Comparison) Data(result results.Result) Data {
 	for _, d := range c.Differences() {
 		ratio, low, high := d.exportedRatio()
 		out.Differences = append(out.Differences, DifferenceData{
-			Metric: d.Metric.Name, Unit: d.Metric.Unit, Better: d.Metric.Better.String(), Variant: d.Variant,
-			BaseMedian: present.Finite(d.Base), Median: present.Finite(d.Other),
-			BaseValues: present.Map(d.BaseRuns, present.Finite), Values: present.Map(d.Runs, present.Finite),
-			Ratio: present.Finite(ratio), RatioLow: present.Finite(low), RatioHigh: present.Finite(high),
-			P: present.Finite(d.P), Detectable: present.Finite(d.Detectable), Result: d.Result.String(),
+			Metric:     d.Metric.Name,
+			Unit:       d.Metric.Unit,
+			Better:     d.Metric.Better.String(),
+			Variant:    d.Variant,
+			BaseMedian: present.Finite(d.Base),
+			Median:     present.Finite(d.Other),
+			BaseValues: present.Map(d.BaseRuns, present.Finite),
+			Values:     present.Map(d.Runs, present.Finite),
+			Ratio:      present.Finite(ratio),
+			RatioLow:   present.Finite(low),
+			RatioHigh:  present.Finite(high),
+			P:          present.Finite(d.P),
+			Detectable: present.Finite(d.Detectable),
+			Result:     d.Result.String(),
 		})
 	}
 	return out

@@ -38,9 +38,13 @@ func Cell(l locale.Language, e results.Experiment) string {
 
 func newDocument(l locale.Language, f *results.Features) *doc.Document {
 	v := &doc.Document{
-		Lang: l, Kind: l.Sprintf("rmqbench features"), Title: l.Sprintf("Features, by experiment"),
-		Facts:  []doc.Fact{{l.Sprintf("Started"), f.Started.UTC().Format("2006-01-02 15:04:05 UTC")}},
-		Status: results.Valid, Mark: "✓", Verdict: l.Sprintf("Passed"),
+		Lang:    l,
+		Kind:    l.Sprintf("rmqbench features"),
+		Title:   l.Sprintf("Features, by experiment"),
+		Facts:   []doc.Fact{{l.Sprintf("Started"), f.Started.UTC().Format("2006-01-02 15:04:05 UTC")}},
+		Status:  results.Valid,
+		Mark:    "✓",
+		Verdict: l.Sprintf("Passed"),
 		Sentence: l.Sprintf("Experiments that work: %d; that fail: %d; not offered: %d.",
 			f.Count(results.Works), f.Count(results.Fails), f.Count(results.NotOffered)),
 	}
@@ -71,15 +75,23 @@ func newDocument(l locale.Language, f *results.Features) *doc.Document {
 		}
 		table.Add(row...)
 	}
-	v.Add(&doc.Section{ID: "features", Title: l.Sprintf("Features"), Brief: true, Tables: []doc.Table{table},
+	v.Add(&doc.Section{
+		ID:     "features",
+		Title:  l.Sprintf("Features"),
+		Brief:  true,
+		Tables: []doc.Table{table},
 		Caveats: []string{l.Sprintf("“Not offered” is declared by the driver or the profile, for the reason in the evidence. " +
-			"“Not offered here” means that this target cannot show the feature; the product may have it.")}}, &evidence)
+			"“Not offered here” means that this target cannot show the feature; the product may have it.")},
+	}, &evidence)
 	return v
 }
 
 func evidenceTable(l locale.Language, t results.FeatureTarget) doc.Table {
-	table := doc.Table{TextColumns: 2, Head: l.Headings("Feature", "Result", "Acked", "Delivered", "Evidence"),
-		Caption: locale.Clean(l.Sprintf("%s, driver %s", strings.TrimSpace(t.Profile+" "+t.Version), t.Driver))}
+	table := doc.Table{
+		TextColumns: 2,
+		Head:        l.Headings("Feature", "Result", "Acked", "Delivered", "Evidence"),
+		Caption:     locale.Clean(l.Sprintf("%s, driver %s", strings.TrimSpace(t.Profile+" "+t.Version), t.Driver)),
+	}
 	for _, e := range t.Experiments {
 		tried := e.Outcome != results.NotOffered
 		acked := doc.Count(e.Acked).If(tried)

@@ -67,9 +67,13 @@ func (g *Gate) HTML(w io.Writer) error {
 
 func (g *Gate) document(everything bool) *doc.Document {
 	v := &doc.Document{
-		Lang: g.l, Kind: g.l.Sprintf("rmqbench gate"),
-		Title: g.l.Sprintf("Gate: %s against %s", locale.Clean(g.now.Workload.Name), locale.Clean(g.now.Target.Profile)),
-		Facts: g.facts(), Reasons: g.problems(g.l), Headlines: g.headlines(), Charts: []string{"gate"},
+		Lang:      g.l,
+		Kind:      g.l.Sprintf("rmqbench gate"),
+		Title:     g.l.Sprintf("Gate: %s against %s", locale.Clean(g.now.Workload.Name), locale.Clean(g.now.Target.Profile)),
+		Facts:     g.facts(),
+		Reasons:   g.problems(g.l),
+		Headlines: g.headlines(),
+		Charts:    []string{"gate"},
 	}
 	v.Verdict = string(g.Result)
 	v.Status, v.Mark = g.style()
@@ -185,8 +189,12 @@ func (g *Gate) headlines() []doc.Headline {
 		top.Value = locale.None
 	}
 	bad := len(g.regressions())
-	regressions := doc.Headline{Label: g.l.Sprintf("Regressions"), Value: count(bad),
-		Note: g.l.Sprintf("of %s", g.l.Plural(int64(len(g.metrics)), "metric")), Bad: bad > 0}
+	regressions := doc.Headline{
+		Label: g.l.Sprintf("Regressions"),
+		Value: count(bad),
+		Note:  g.l.Sprintf("of %s", g.l.Plural(int64(len(g.metrics)), "metric")),
+		Bad:   bad > 0,
+	}
 	if open := len(g.inconclusiveMetrics()); open > 0 {
 		regressions.Note = g.l.Sprintf("%s; %d inconclusive", regressions.Note, open)
 	}
@@ -237,8 +245,13 @@ func (g *Gate) sections(everything bool) []doc.Section {
 	}
 	add := func(id, title string, metrics []metric, caveats ...string) {
 		if len(metrics) > 0 {
-			all = append(all, doc.Section{ID: id, Title: title, Brief: true, Caveats: caveats,
-				Tables: []doc.Table{g.table(g.l.Sprintf("Medians over the runs; = means a change below the minimum effect"), metrics)}})
+			all = append(all, doc.Section{
+				ID:      id,
+				Title:   title,
+				Brief:   true,
+				Caveats: caveats,
+				Tables:  []doc.Table{g.table(g.l.Sprintf("Medians over the runs; = means a change below the minimum effect"), metrics)},
+			})
 		}
 	}
 	add("worse", g.l.Sprintf("Worse than the baseline"), g.regressions())
@@ -251,11 +264,15 @@ func (g *Gate) sections(everything bool) []doc.Section {
 		nonZero, zeros := g.nonZeroMetrics()
 		add("metrics", g.l.Sprintf("All metrics"), nonZero, zeros...)
 	}
-	all = append(all, doc.Section{ID: "how", Title: g.l.Sprintf("How this is decided"), Lead: []string{g.l.Sprintf(
-		"A change counts if it is at least %s, its confidence interval excludes “no change”, and a permutation test over all metrics together gives it a p-value below %s.",
-		locale.Percent(g.opt.MinEffect), locale.Percent(1-familyConfidence)),
-		g.l.Sprintf("The gate passes only if the 95%% interval of every metric rules out a regression of %s. A regression below the minimum detectable change may go unnoticed.",
-			locale.Percent(grossEffect(g.opt.MinEffect)))}})
+	all = append(all, doc.Section{
+		ID:    "how",
+		Title: g.l.Sprintf("How this is decided"),
+		Lead: []string{g.l.Sprintf(
+			"A change counts if it is at least %s, its confidence interval excludes “no change”, and a permutation test over all metrics together gives it a p-value below %s.",
+			locale.Percent(g.opt.MinEffect), locale.Percent(1-familyConfidence)),
+			g.l.Sprintf("The gate passes only if the 95%% interval of every metric rules out a regression of %s. A regression below the minimum detectable change may go unnoticed.",
+				locale.Percent(grossEffect(g.opt.MinEffect)))},
+	})
 	return all
 }
 

@@ -149,8 +149,13 @@ func (h *History) disambiguateNames() {
 func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 	newest := &recs[len(recs)-1].Run
 	busy, _ := present.BusiestPhase(newest)
-	s := &historySeries{l: o.Lang, Baseline: results.NewBaseline(recs, o.Metric), tool: newest.Tool, set: newest.Workload.Set,
-		phase: busy.Name}
+	s := &historySeries{
+		l:        o.Lang,
+		Baseline: results.NewBaseline(recs, o.Metric),
+		tool:     newest.Tool,
+		set:      newest.Workload.Set,
+		phase:    busy.Name,
+	}
 	for _, r := range recs {
 		s.links = append(s.links, present.ReportURL(o.Dir, r.Dir))
 	}
@@ -269,8 +274,14 @@ func (h *History) document() *doc.Document {
 			}
 		}
 	}
-	v := &doc.Document{Lang: h.l, Kind: h.l.Sprintf("rmqbench history"), Title: h.title(), Facts: h.facts(runs),
-		Charts: []string{chartName(0, 0)}, Reasons: h.l.All(h.skipped)}
+	v := &doc.Document{
+		Lang:    h.l,
+		Kind:    h.l.Sprintf("rmqbench history"),
+		Title:   h.title(),
+		Facts:   h.facts(runs),
+		Charts:  []string{chartName(0, 0)},
+		Reasons: h.l.All(h.skipped),
+	}
 	v.Status = doc.StatusNeutral
 	v.Mark = "="
 	v.Verdict = h.l.Sprintf("No change")
@@ -304,8 +315,12 @@ func (h *History) document() *doc.Document {
 	for i, s := range h.series {
 		v.Sections = append(v.Sections, s.section(i, len(h.series) > 1))
 	}
-	v.Sections = append(v.Sections, doc.Section{ID: "how", Title: h.l.Sprintf("How changes are found"), Lead: []string{
-		h.l.Sprintf("A change point is a position in the series where the values before and after it differ more than they do in random permutations (E-divisive). A single bad run is not a change: at least four runs before it and four after it must show it.")}})
+	v.Sections = append(v.Sections, doc.Section{
+		ID:    "how",
+		Title: h.l.Sprintf("How changes are found"),
+		Lead: []string{
+			h.l.Sprintf("A change point is a position in the series where the values before and after it differ more than they do in random permutations (E-divisive). A single bad run is not a change: at least four runs before it and four after it must show it.")},
+	})
 	return v
 }
 
@@ -360,8 +375,13 @@ func shortCommit(r results.BaselineRun) string { return locale.Clean(r.Commit[:m
 
 // runsTable links to the runs, the newest first.
 func (s *historySeries) runsTable() doc.Table {
-	t := doc.Table{Caption: s.l.Sprintf("Runs"), TextColumns: 2, PageOnly: true, Collapsed: true,
-		Head: s.l.Headings("Date (UTC) and commit", "Run")}
+	t := doc.Table{
+		Caption:     s.l.Sprintf("Runs"),
+		TextColumns: 2,
+		PageOnly:    true,
+		Collapsed:   true,
+		Head:        s.l.Headings("Date (UTC) and commit", "Run"),
+	}
 	for i, r := range slices.Backward(s.Runs) {
 		t.Add(formatRun(r), doc.Cell{Text: locale.Clean(r.ID), Link: s.links[i]})
 	}
@@ -377,8 +397,11 @@ func (s *historySeries) section(i int, several bool) doc.Section {
 	} else if len(s.inconclusive) > 0 {
 		out.Caveats = append(out.Caveats, s.l.Sprintf("Inconclusive, because a change cannot be ruled out: %s.", locale.Clean(s.l.List(s.inconclusive))))
 	}
-	changes := doc.Table{Caption: s.l.Sprintf("Changes, newest first"), TextColumns: 2,
-		Head: s.l.Headings("Since", "Metric", "Before", "After change", "Change", "Result")}
+	changes := doc.Table{
+		Caption:     s.l.Sprintf("Changes, newest first"),
+		TextColumns: 2,
+		Head:        s.l.Headings("Since", "Metric", "Before", "After change", "Change", "Result"),
+	}
 	for _, c := range s.changes {
 		word := stats.Better
 		if c.isRegression() {
@@ -398,8 +421,11 @@ func (s *historySeries) section(i int, several bool) doc.Section {
 
 // table has every metric with a bar for each run.
 func (s *historySeries) table() doc.Table {
-	t := doc.Table{Caption: s.l.Sprintf("Every metric, a bar for each run, from zero"), TextColumns: 1,
-		Head: s.l.Headings("Metric", "Min", "Median", "Max", "Newest", "Runs")}
+	t := doc.Table{
+		Caption:     s.l.Sprintf("Every metric, a bar for each run, from zero"),
+		TextColumns: 1,
+		Head:        s.l.Headings("Metric", "Min", "Median", "Max", "Newest", "Runs"),
+	}
 	for _, m := range s.Metrics {
 		all := m.Numbers()
 		of := results.Metric{Name: m.Name, Unit: m.Unit}

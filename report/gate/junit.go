@@ -70,8 +70,13 @@ func (g *Gate) JUnit(w io.Writer) error {
 		if len(cases) == 0 {
 			return
 		}
-		s := junitSuite{Name: name, Tests: len(cases), Cases: cases, Time: fmt.Sprintf("%.3f", took.Seconds()),
-			Timestamp: started.UTC().Format("2006-01-02T15:04:05")}
+		s := junitSuite{
+			Name:      name,
+			Tests:     len(cases),
+			Cases:     cases,
+			Time:      fmt.Sprintf("%.3f", took.Seconds()),
+			Timestamp: started.UTC().Format("2006-01-02T15:04:05"),
+		}
 		for i := range cases {
 			c := &cases[i]
 			c.Class = class

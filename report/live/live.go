@@ -414,9 +414,16 @@ func liveEvent(s results.Snapshot) event {
 		p.Late = &p.LateMicros
 	}
 	return event{
-		Event: "interval", Phase: s.Phase, PhaseIndex: s.PhaseIndex, Phases: s.Phases,
-		ElapsedMillis: s.Elapsed.Milliseconds(), TotalMillis: s.Duration.Milliseconds(),
-		Draining: s.Draining, Point: p, Errors: s.Outcomes, Ledger: s.LedgerCounts(),
+		Event:         "interval",
+		Phase:         s.Phase,
+		PhaseIndex:    s.PhaseIndex,
+		Phases:        s.Phases,
+		ElapsedMillis: s.Elapsed.Milliseconds(),
+		TotalMillis:   s.Duration.Milliseconds(),
+		Draining:      s.Draining,
+		Point:         p,
+		Errors:        s.Outcomes,
+		Ledger:        s.LedgerCounts(),
 	}
 }
 

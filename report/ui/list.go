@@ -190,8 +190,14 @@ func (s *Server) scan(l locale.Language) (all []*entry, unread int, err error) {
 
 func (s *Server) newEntry(l locale.Language, id string, stamp stamp) *entry {
 	files := s.files(id)
-	e := &entry{ID: files.id, stamp: stamp, running: results.IsRunning(files), Style: doc.StatusWarning,
-		Cells: make([]doc.Cell, len(columns)), Notes: make([]string, len(columns))}
+	e := &entry{
+		ID:      files.id,
+		stamp:   stamp,
+		running: results.IsRunning(files),
+		Style:   doc.StatusWarning,
+		Cells:   make([]doc.Cell, len(columns)),
+		Notes:   make([]string, len(columns)),
+	}
 	if run, err := results.ReadRun(files, files.id); err != nil {
 		e.describeDamage(l, err)
 	} else {

@@ -121,8 +121,12 @@ func (q *request) render(build builder) *page {
 		err = p.execute(q)
 	}
 	if err != nil {
-		p = &page{Title: q.Lang.Sprintf("This cannot be shown"), template: "problem", status: http.StatusUnprocessableEntity,
-			Content: problem{errorText(q.Lang, err), errors.Is(err, compare.ErrNotComparable)}}
+		p = &page{
+			Title:    q.Lang.Sprintf("This cannot be shown"),
+			template: "problem",
+			status:   http.StatusUnprocessableEntity,
+			Content:  problem{errorText(q.Lang, err), errors.Is(err, compare.ErrNotComparable)},
+		}
 		if errors.Is(err, fs.ErrNotExist) {
 			p.status = http.StatusNotFound
 		}
@@ -193,8 +197,11 @@ func (s *Server) comparePage(q *request) (*page, error) {
 		recs = append(recs, rec)
 	}
 	slices.SortStableFunc(recs, func(a, b *results.Record) int { return a.Run.Started.Compare(b.Run.Started) })
-	c, err := compare.New(recs, compare.Options{Lang: q.Lang, Force: q.Has("force"),
-		Link: func(dir string) string { return q.Link("/run", "id", dir) }})
+	c, err := compare.New(recs, compare.Options{
+		Lang:  q.Lang,
+		Force: q.Has("force"),
+		Link:  func(dir string) string { return q.Link("/run", "id", dir) },
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -22,9 +22,15 @@ func isCapacityFile(f fs.DirEntry) bool { return f.Name() == results.CapacityFil
 // searchEntry returns the row of the capacity search with an ID, whose runs are steps. It returns the previous row, old,
 // if nothing has changed.
 func (s *Server) searchEntry(l locale.Language, root *os.Root, id string, old *entry, steps []*entry) *entry {
-	e := &entry{ID: id, IsSearch: true, Steps: len(steps), Style: doc.StatusWarning,
-		running: slices.ContainsFunc(steps, func(step *entry) bool { return step.running }),
-		Cells:   make([]doc.Cell, len(columns)), Notes: make([]string, len(columns))}
+	e := &entry{
+		ID:       id,
+		IsSearch: true,
+		Steps:    len(steps),
+		Style:    doc.StatusWarning,
+		running:  slices.ContainsFunc(steps, func(step *entry) bool { return step.running }),
+		Cells:    make([]doc.Cell, len(columns)),
+		Notes:    make([]string, len(columns)),
+	}
 	if info, err := root.Lstat(path.Join(id, results.CapacityFile)); err == nil {
 		e.stamp[0].size, e.stamp[0].modified = info.Size(), info.ModTime().UnixNano()
 	}

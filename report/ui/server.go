@@ -78,9 +78,17 @@ func Listen(address string, opt Options) (*Server, error) {
 		return nil, err
 	}
 	at := l.Addr().(*net.TCPAddr)
-	s := &Server{URL: "http://" + at.String() + "/", opt: opt, loopback: at.IP.IsLoopback(), closing: make(chan struct{}),
-		streams: semaphore.NewWeighted(maxStreams), turn: semaphore.NewWeighted(1), paidAt: time.Now(),
-		entries: map[entryKey]*entry{}, damaged: map[string]bool{}}
+	s := &Server{
+		URL:      "http://" + at.String() + "/",
+		opt:      opt,
+		loopback: at.IP.IsLoopback(),
+		closing:  make(chan struct{}),
+		streams:  semaphore.NewWeighted(maxStreams),
+		turn:     semaphore.NewWeighted(1),
+		paidAt:   time.Now(),
+		entries:  map[entryKey]*entry{},
+		damaged:  map[string]bool{},
+	}
 	s.host, _, _ = net.SplitHostPort(address) // Listen has accepted it
 	if at.IP.IsUnspecified() {
 		s.host, _ = os.Hostname() // without a name, only addresses are accepted

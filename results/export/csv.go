@@ -91,8 +91,15 @@ func operationCounts(r *results.Record) (all []results.Metric) {
 // findingRanks returns a row for each finding, with its place as the group, its cause as the metric and its rank as the value.
 func findingRanks(r *results.Record) (all []results.Metric) {
 	for i, f := range r.Run.Diagnosis.Findings {
-		all = append(all, results.Metric{Name: "finding." + strconv.Itoa(i+1), Phase: f.Phase, Group: f.Where, Operation: "finding",
-			Suffix: string(f.Cause), Value: float64(i + 1), Unit: "rank"})
+		all = append(all, results.Metric{
+			Name:      "finding." + strconv.Itoa(i+1),
+			Phase:     f.Phase,
+			Group:     f.Where,
+			Operation: "finding",
+			Suffix:    string(f.Cause),
+			Value:     float64(i + 1),
+			Unit:      "rank",
+		})
 	}
 	return all
 }

@@ -145,7 +145,9 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 	info := &family{name: "rmqbench_run_info", help: "Identity of a run, its target and its machine; always 1."}
 	info.kind = dto.MetricType_GAUGE
 	latency := &family{
-		name: "rmqbench_phase_latency_seconds", unit: "seconds", kind: dto.MetricType_HISTOGRAM,
+		name: "rmqbench_phase_latency_seconds",
+		unit: "seconds",
+		kind: dto.MetricType_HISTOGRAM,
 		help: "Latencies of a phase: from the intended time, from the call, or of failed messages.",
 	}
 	findings := &family{name: "rmqbench_finding_info", help: "A reason for which a run was slow; always 1.", kind: dto.MetricType_GAUGE}
@@ -153,7 +155,9 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 	byUnit := map[string]*family{}
 	for _, unit := range []string{"us", "/s", "B/s", "ratio", "bytes", ""} {
 		byUnit[unit] = &family{
-			name: resultFamilies[unit].name, unit: resultFamilies[unit].unit, kind: dto.MetricType_GAUGE,
+			name: resultFamilies[unit].name,
+			unit: resultFamilies[unit].unit,
+			kind: dto.MetricType_GAUGE,
 			help: "Metrics of a run, by the names that thresholds and comparisons use.",
 		}
 		all = append(all, byUnit[unit])

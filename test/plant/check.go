@@ -29,8 +29,12 @@ func (s *scenario) expected(b *groundTruth) results.Ledger {
 	}
 	sends := int64(b.Sends)
 	l := results.Ledger{
-		Sent: sends, Failed: n(reject), Unknown: n(loseAck), Lost: n(lose) + n(overwrite), Duplicated: n(duplicate),
-		Corrupt: n(corrupt),
+		Sent:       sends,
+		Failed:     n(reject),
+		Unknown:    n(loseAck),
+		Lost:       n(lose) + n(overwrite),
+		Duplicated: n(duplicate),
+		Corrupt:    n(corrupt),
 	}
 	l.Acked = sends - l.Failed - l.Unknown
 	if s.op != results.OpSend { // else nobody consumes

@@ -92,8 +92,11 @@ func (t *target) process(w *pendingSend) {
 
 	defer t.servePolls()
 	m := protocol.Message{
-		Body: bytes.Clone(w.r.Body), Properties: strings.Clone(h.Properties), BornTimestamp: h.BornTimestamp,
-		SysFlag: h.SysFlag, Flag: h.Flag,
+		Body:          bytes.Clone(w.r.Body),
+		Properties:    strings.Clone(h.Properties),
+		BornTimestamp: h.BornTimestamp,
+		SysFlag:       h.SysFlag,
+		Flag:          h.Flag,
 	}
 	id, ours := messageOf(m.Body)
 	t.arrived[id]++
@@ -120,7 +123,11 @@ func (w *pendingSend) reply(q *queue, offset int64) {
 // replyUnrecorded acknowledges a send whose offset is not in q.
 func (w *pendingSend) replyUnrecorded(q *queue, offset int64) {
 	w.r.Reply(protocol.NewResponse(&protocol.SendMessageResponseHeader{
-		StoreHost: host, PhysicalOffset: offset<<16 | int64(q.number), QueueID: q.number, QueueOffset: offset, TraceOn: true,
+		StoreHost:      host,
+		PhysicalOffset: offset<<16 | int64(q.number),
+		QueueID:        q.number,
+		QueueOffset:    offset,
+		TraceOn:        true,
 	}))
 }
 

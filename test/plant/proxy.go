@@ -75,7 +75,9 @@ func (t *target) pop(r *remoting.Request, h *protocol.PopMessageRequestHeader) {
 		switch {
 		case len(body) > 0:
 			r.Reply(&protocol.Command{Body: body, Header: &protocol.PopMessageResponseHeader{
-				PopTime: time.Now().UnixMilli(), InvisibleTime: h.InvisibleTime, StartOffsetInfo: strings.Join(starts, ";"),
+				PopTime:         time.Now().UnixMilli(),
+				InvisibleTime:   h.InvisibleTime,
+				StartOffsetInfo: strings.Join(starts, ";"),
 			}})
 		case expired:
 			r.Error(protocol.RespPollingTimeout, "no message")

@@ -93,8 +93,11 @@ func (s *scenario) run(ctx context.Context, name string) (*report, error) {
 	defer rig.Close()
 	stopMeter := startStallMeter()
 	r, err := load.Run(ctx, load.Config{
-		Plan: s.plan(), Driver: rig.driver, Admin: rig.admin, Log: quiet,
-		RunID: fmt.Sprintf("plant-%s-%s-%d", s.name, name, time.Now().UnixNano()),
+		Plan:   s.plan(),
+		Driver: rig.driver,
+		Admin:  rig.admin,
+		Log:    quiet,
+		RunID:  fmt.Sprintf("plant-%s-%s-%d", s.name, name, time.Now().UnixNano()),
 	})
 	wait := stopMeter()
 	if err != nil {
@@ -182,8 +185,12 @@ func (s *scenario) closedLoop(ctx context.Context, name string) (*results.Latenc
 
 func runClosedLoop(ctx context.Context, d driver.Driver, length time.Duration) (*results.Latency, error) {
 	p, err := d.NewProducer(ctx, driver.ProducerConfig{
-		Group: "closed", Instance: "closed", Topic: topicName, MaxInFlight: closedSenders, Timeout: sendTimeout,
-		Done: func(m *driver.Message, r driver.Result) { m.Token.(chan driver.Result) <- r },
+		Group:       "closed",
+		Instance:    "closed",
+		Topic:       topicName,
+		MaxInFlight: closedSenders,
+		Timeout:     sendTimeout,
+		Done:        func(m *driver.Message, r driver.Result) { m.Token.(chan driver.Result) <- r },
 	})
 	if err != nil {
 		return nil, err

@@ -61,20 +61,28 @@ func latencyScenarios(short bool) []scenario {
 	warming := scale * time.Second
 	return []scenario{
 		{
-			name: "stall", planted: formatDuration(once) + ", once in " + formatDuration(whole), rate: rate,
-			length: whole, op: results.OpSend,
+			name:        "stall",
+			planted:     formatDuration(once) + ", once in " + formatDuration(whole),
+			rate:        rate,
+			length:      whole,
+			op:          results.OpSend,
 			fault:       fault{hold: stall(scale*time.Second, once, 0)},
 			percentiles: []expectedPercentile{{"p99", percentile(99, once, once, whole)}, {"p99.9", percentile(99.9, once, once, whole)}},
 		}, {
-			name: "periodic stall", planted: formatDuration(every) + ", every " + formatDuration(period), rate: rate,
-			length: scale * period, op: results.OpSend,
+			name:        "periodic stall",
+			planted:     formatDuration(every) + ", every " + formatDuration(period),
+			rate:        rate,
+			length:      scale * period,
+			op:          results.OpSend,
 			fault:       fault{hold: stall(2*time.Second, every, period)},
 			percentiles: []expectedPercentile{{"p99", percentile(99, every, every, period)}, {"p99.9", percentile(99.9, every, every, period)}},
 		}, {
 			name:    "slow start",
 			planted: formatDuration(slow) + " at first, down to 0 within " + formatDuration(warming) + " of " + formatDuration(whole),
-			rate:    rate, length: whole,
-			op: results.OpSend, fault: fault{hold: slowStart(slow, warming)},
+			rate:    rate,
+			length:  whole,
+			op:      results.OpSend,
+			fault:   fault{hold: slowStart(slow, warming)},
 			percentiles: []expectedPercentile{
 				{"p90", percentile(90, slow, warming, whole)}, {"p99", percentile(99, slow, warming, whole)}, {"p99.9", percentile(99.9, slow, warming, whole)},
 			},
@@ -120,8 +128,12 @@ func countScenarios() []scenario {
 func consistencyScenarios() []scenario {
 	of := func(name, planted, check string, d anomaly) scenario {
 		return scenario{
-			name: name, planted: planted, check: check, rate: 500, length: 600 * time.Millisecond,
-			fault: fault{anomaly: d, every: 13, first: 20, last: 260},
+			name:    name,
+			planted: planted,
+			check:   check,
+			rate:    500,
+			length:  600 * time.Millisecond,
+			fault:   fault{anomaly: d, every: 13, first: 20, last: 260},
 			change: func(p *workloads.Plan) {
 				p.Phases[1].Duration = 4 * time.Second // a drain with lost messages takes all its time
 				for _, check := range results.ConsistencyChecks {
@@ -152,13 +164,23 @@ func delayScenarios() []scenario {
 	}
 	return []scenario{
 		{
-			name: "late timer", planted: "5 % delivered 400 ms after they were due", rate: 300, length: 4 * time.Second,
-			change: delay,
-			fault:  off(lateBy), op: results.OpDelivery, percentiles: []expectedPercentile{{"p90", 0}, {"p99", lateBy}},
+			name:        "late timer",
+			planted:     "5 % delivered 400 ms after they were due",
+			rate:        300,
+			length:      4 * time.Second,
+			change:      delay,
+			fault:       off(lateBy),
+			op:          results.OpDelivery,
+			percentiles: []expectedPercentile{{"p90", 0}, {"p99", lateBy}},
 		}, {
-			name: "early timer", planted: "5 % delivered 400 ms before they were due", rate: 300,
-			length: 4 * time.Second, change: delay,
-			fault: off(-lateBy), kind: "early", count: func(l *results.Ledger) int64 { return l.Early },
+			name:    "early timer",
+			planted: "5 % delivered 400 ms before they were due",
+			rate:    300,
+			length:  4 * time.Second,
+			change:  delay,
+			fault:   off(-lateBy),
+			kind:    "early",
+			count:   func(l *results.Ledger) int64 { return l.Early },
 		},
 	}
 }
@@ -175,20 +197,40 @@ func fixed(n float64) workloads.Dist { return workloads.Dist{Kind: workloads.Dis
 // plan returns the scenario's plan. Scenarios about send latency have no consumer.
 func (s *scenario) plan() *workloads.Plan {
 	p := &workloads.Plan{
-		Name: "plant", Seed: 1, Topics: []workloads.Topic{{Name: topicName, Queues: topicQueues}},
+		Name:   "plant",
+		Seed:   1,
+		Topics: []workloads.Topic{{Name: topicName, Queues: topicQueues}},
 		Producers: []workloads.Producer{{
-			Name: "planter", Topic: topicName, Count: 1, MaxInFlight: maxInFlight, Timeout: sendTimeout,
-			Size: fixed(256), Content: workloads.Content{Kind: workloads.ContentRandom}, Batch: 1,
+			Name:        "planter",
+			Topic:       topicName,
+			Count:       1,
+			MaxInFlight: maxInFlight,
+			Timeout:     sendTimeout,
+			Size:        fixed(256),
+			Content:     workloads.Content{Kind: workloads.ContentRandom},
+			Batch:       1,
 		}},
-		Phases: []workloads.Phase{{Name: loadPhase, Duration: s.length, Arrivals: []workloads.Arrivals{{
-			Producer: "planter", Process: workloads.Constant, Rate: []workloads.RatePoint{{PerSecond: s.rate}},
-		}}}},
+		Phases: []workloads.Phase{{
+			Name:     loadPhase,
+			Duration: s.length,
+			Arrivals: []workloads.Arrivals{{
+				Producer: "planter",
+				Process:  workloads.Constant,
+				Rate:     []workloads.RatePoint{{PerSecond: s.rate}},
+			}},
+		}},
 		// The machine may be busy; the comparison with the ground truth shows whether that mattered.
 		Limits: workloads.Limits{LatenessP99: time.Minute, DropShare: 1, Interval: 500 * time.Millisecond},
 	}
 	if s.op != results.OpSend {
 		p.Consumers = []workloads.Consumer{{
-			Name: groupName, Topic: topicName, Members: 1, Tags: "*", Mode: workloads.Push, Threads: 1, PullBatch: 32,
+			Name:      groupName,
+			Topic:     topicName,
+			Members:   1,
+			Tags:      "*",
+			Mode:      workloads.Push,
+			Threads:   1,
+			PullBatch: 32,
 		}}
 		p.Phases = append(p.Phases, workloads.Phase{Name: "drain", Duration: drainTimeout, Drain: true})
 	}

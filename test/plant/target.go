@@ -49,10 +49,13 @@ var host = netip.MustParseAddrPort("127.0.0.1:10911")
 // startTarget starts a target that plants f.
 func startTarget(f fault) (*target, error) {
 	t := &target{
-		fault:  f,
-		topics: map[string][]*queue{}, members: map[string]map[string]*remoting.Conn{},
-		groups: map[string]protocol.SubscriptionGroupConfig{}, offsets: map[string]int64{},
-		swaps: map[string]*pendingSwap{}, arrived: map[message]int{},
+		fault:   f,
+		topics:  map[string][]*queue{},
+		members: map[string]map[string]*remoting.Conn{},
+		groups:  map[string]protocol.SubscriptionGroupConfig{},
+		offsets: map[string]int64{},
+		swaps:   map[string]*pendingSwap{},
+		arrived: map[message]int{},
 	}
 	t.server = remoting.NewServer(remoting.ServerOptions{Log: quiet})
 	for _, code := range []protocol.RequestCode{protocol.CodeSendMessage, protocol.CodeSendMessageV2} {

@@ -114,5 +114,8 @@ func handleEcho(s *remoting.Server, address func() string) {
 // sendResponse is the header of every send response. Its offset is unknown (-1), because the ledger would see a
 // constant one as a conflict.
 var sendResponse = &protocol.SendMessageResponseHeader{
-	MsgID: strings.Repeat("0", 32), QueueOffset: -1, Region: "DefaultRegion", TraceOn: true,
+	MsgID:       strings.Repeat("0", 32),
+	QueueOffset: -1,
+	Region:      "DefaultRegion",
+	TraceOn:     true,
 }

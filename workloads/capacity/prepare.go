@@ -235,8 +235,14 @@ func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 	}
 	lowest := max(min(max(1, s.baseRate/maxRateReduction), s.baseRate), s.minWindowRate())
 	s.options = Options{
-		Start: s.baseRate, Max: highest, Min: min(lowest, highest), Grow: 4, Tolerance: tolerance, Hold: holdLength,
-		MaxSteps: maxSteps, Length: s.stepLength,
+		Start:     s.baseRate,
+		Max:       highest,
+		Min:       min(lowest, highest),
+		Grow:      4,
+		Tolerance: tolerance,
+		Hold:      holdLength,
+		MaxSteps:  maxSteps,
+		Length:    s.stepLength,
 	}
 	if s.job.Profile.Kind == profiles.External {
 		s.options.Grow = 2 // the cluster may have other users

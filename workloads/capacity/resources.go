@@ -105,8 +105,12 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 		disk = results.ResourceUse{Name: Disk, Used: *u.IOStall, Limit: 1, Unit: "share", Exhausted: *u.IOStall >= stallShare || disk.Exhausted}
 	}
 	delivered := u.DeliveredSec * u.BodyBytes
-	cache := results.ResourceUse{Name: PageCache, Used: u.ReadBytesSec, Unit: "bytes/s",
-		Exhausted: delivered > 0 && u.ReadBytesSec > coldShare*delivered}
+	cache := results.ResourceUse{
+		Name:      PageCache,
+		Used:      u.ReadBytesSec,
+		Unit:      "bytes/s",
+		Exhausted: delivered > 0 && u.ReadBytesSec > coldShare*delivered,
+	}
 	if c.NodeCores == 0 { // an external cluster, whose disks and CPUs are unknown
 		return all
 	}
@@ -119,8 +123,14 @@ func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []res
 	u := &s.Use
 	cores := cmp.Or(float64(s.Use.GeneratorCores), coresOf(&c.Environment))
 	busy := max(u.MachineCPU*cores, u.NodesCPU+u.GeneratorCPU)
-	machine := results.ResourceUse{Name: MachineCPU, Used: min(busy, cores), Limit: cores, Unit: "cores",
-		GeneratorSide: true, UsedByRun: min(u.NodesCPU+u.GeneratorCPU, cores)}
+	machine := results.ResourceUse{
+		Name:          MachineCPU,
+		Used:          min(busy, cores),
+		Limit:         cores,
+		Unit:          "cores",
+		GeneratorSide: true,
+		UsedByRun:     min(u.NodesCPU+u.GeneratorCPU, cores),
+	}
 	machine.Exhausted = nearLimit(machine)
 	all = append(all, machine)
 	if c.Calibration != nil && c.NodeCores > 0 {
@@ -152,7 +162,11 @@ func nearLimit(r results.ResourceUse) bool { return r.Limit > 0 && r.Used >= ful
 // exhausted and their findings decide whether the result is only a lower bound.
 func setResult(c *results.Capacity, at State) {
 	c.Result = results.CapacityResult{
-		End: cmp.Or(string(at.End), c.Result.End), Rate: at.Rate, Held: at.Held, Missed: at.Missed, Unmeasurable: at.Unmeasurable,
+		End:          cmp.Or(string(at.End), c.Result.End),
+		Rate:         at.Rate,
+		Held:         at.Held,
+		Missed:       at.Missed,
+		Unmeasurable: at.Unmeasurable,
 	}
 	if s := c.PlanStep(); s != nil {
 		c.Result.Throughput = s.Achieved
@@ -175,9 +189,13 @@ func runDirName(rec *results.Record) string { return filepath.Base(rec.Dir) }
 func (s *Search) resourceUsage(rec *results.Record, monitor *stepMonitor) results.StepUse {
 	run := &rec.Run
 	u := results.StepUse{
-		MachineCPU: run.Generator.MachineCPU, StealShare: run.Generator.StealShare, Lateness: run.Generator.Lateness.P99,
-		Dropped: run.Generator.Dropped, Late: s.generatorLate(&run.Generator), Rejected: map[string]int{},
-		SyncFlush: run.Profile.SyncsToDisk(),
+		MachineCPU: run.Generator.MachineCPU,
+		StealShare: run.Generator.StealShare,
+		Lateness:   run.Generator.Lateness.P99,
+		Dropped:    run.Generator.Dropped,
+		Late:       s.generatorLate(&run.Generator),
+		Rejected:   map[string]int{},
+		SyncFlush:  run.Profile.SyncsToDisk(),
 	}
 	own, _ := os.Hostname() // without one, generators count as remote
 	u.GeneratorCores = remoteCores(run.Generators, own)

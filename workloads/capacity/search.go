@@ -139,7 +139,9 @@ func (s *Search) stepResults() []Result {
 	var all []Result
 	for _, step := range s.record.Steps {
 		all = append(all, Result{
-			Step: Step{Rate: step.Rate, Length: step.Length, Hold: step.Hold}, Outcome: Outcome(step.Outcome), Need: step.Need,
+			Step:      Step{Rate: step.Rate, Length: step.Length, Hold: step.Hold},
+			Outcome:   Outcome(step.Outcome),
+			Need:      step.Need,
 			Violation: step.Violation,
 		})
 	}

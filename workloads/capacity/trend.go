@@ -59,7 +59,8 @@ func trendOf(samples []sample, rate float64) trend {
 	spread := confidence * math.Sqrt(n*(n-1)*(2*n+5)/18)
 	median, _ := stats.Median(slopes) // fails only for empty input
 	t := trend{
-		Slope: median, Enough: true,
+		Slope:    median,
+		Enough:   true,
 		MinSlope: slopes[max(0, int((float64(pairs)-spread)/2))],
 	}
 	if rate > 0 {

@@ -141,7 +141,10 @@ func (c *cluster) offsetAt(ctx context.Context, q *queue, at time.Time) (int64, 
 		return q.maxOffset, nil
 	}
 	offset, err := c.node(q.address).SearchOffset(ctx, &protocol.SearchOffsetRequestHeader{
-		Topic: q.Topic, QueueID: q.QueueID, BrokerName: q.BrokerName, Timestamp: at.UnixMilli(),
+		Topic:      q.Topic,
+		QueueID:    q.QueueID,
+		BrokerName: q.BrokerName,
+		Timestamp:  at.UnixMilli(),
 	})
 	return min(max(offset, q.minOffset), q.maxOffset), err
 }
@@ -155,8 +158,15 @@ func (c *cluster) storeTime(ctx context.Context, q *queue, offset int64) (at tim
 // pull calls f for up to n messages from an offset on. The message is valid only during the call.
 func (c *cluster) pull(ctx context.Context, q *queue, offset int64, n int, f func(*protocol.Message)) error {
 	response, err := c.node(q.address).Do(ctx, protocol.NewRequest(protocol.CodePullMessage, &protocol.PullMessageRequestHeader{
-		ConsumerGroup: protocol.ToolsGroup, Topic: q.Topic, QueueID: q.QueueID, BrokerName: q.BrokerName, QueueOffset: offset, MaxMsgNums: int32(n),
-		SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
+		ConsumerGroup:  protocol.ToolsGroup,
+		Topic:          q.Topic,
+		QueueID:        q.QueueID,
+		BrokerName:     q.BrokerName,
+		QueueOffset:    offset,
+		MaxMsgNums:     int32(n),
+		SysFlag:        protocol.PullSubscription,
+		Subscription:   "*",
+		ExpressionType: protocol.ExpressionTag,
 	}))
 	if r, ok := errors.AsType[*protocol.ResponseError](err); ok &&
 		slices.Contains([]protocol.ResponseCode{protocol.RespPullNotFound, protocol.RespPullRetryImmediately, protocol.RespPullOffsetMoved}, r.Code) {

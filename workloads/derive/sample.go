@@ -107,7 +107,10 @@ type keptMessage struct {
 
 func newSample(keepsMessages bool) sample {
 	return sample{
-		tags: map[string]int{}, keys: map[uint64]*keyUse{}, properties: map[string]*propertyUse{}, priorities: map[int]int{},
+		tags:          map[string]int{},
+		keys:          map[uint64]*keyUse{},
+		properties:    map[string]*propertyUse{},
+		priorities:    map[int]int{},
 		keepsMessages: keepsMessages,
 	}
 }

@@ -58,10 +58,14 @@ func (t *trial) untestable(why i18n.Message) i18n.Message {
 func (t *trial) order() i18n.Message {
 	const keys, threads, total = 4, 8, 100
 	var handled atomic.Int64
-	c := t.setUp(keys, driver.TypeFIFO, driver.ConsumerConfig{Mode: driver.Orderly, Threads: threads, Handle: func(*driver.Received) error {
-		time.Sleep(time.Duration(handled.Add(1)%3) * 5 * time.Millisecond)
-		return nil
-	}})
+	c := t.setUp(keys, driver.TypeFIFO, driver.ConsumerConfig{
+		Mode:    driver.Orderly,
+		Threads: threads,
+		Handle: func(*driver.Received) error {
+			time.Sleep(time.Duration(handled.Add(1)%3) * 5 * time.Millisecond)
+			return nil
+		},
+	})
 	t.send(sequence(0, total), func(n int, m *driver.Message) {
 		m.Key = strconv.Itoa(n % keys)
 		m.Queue = int32(n % keys)

@@ -92,8 +92,15 @@ func (t *trial) setUp(queues int, accepts driver.MessageType, c driver.ConsumerC
 	}
 	t.createTopic(c.Topic, queues, accepts)
 	t.step(func(ctx context.Context) error {
-		exists, err := t.Admin.CreateGroup(ctx, driver.GroupConfig{Name: c.Group, RetryMax: c.MaxReconsume,
-			Broadcast: c.Broadcast, Orderly: c.Mode == driver.Orderly, Topics: c.Topics(), Tags: c.Tags, SQL: c.SQL})
+		exists, err := t.Admin.CreateGroup(ctx, driver.GroupConfig{
+			Name:      c.Group,
+			RetryMax:  c.MaxReconsume,
+			Broadcast: c.Broadcast,
+			Orderly:   c.Mode == driver.Orderly,
+			Topics:    c.Topics(),
+			Tags:      c.Tags,
+			SQL:       c.SQL,
+		})
 		if !exists {
 			t.deletions = append(t.deletions, func(ctx context.Context) error { return t.Admin.DeleteGroup(ctx, c.Group) })
 		}

@@ -104,7 +104,10 @@ func connectAdmin(o Options, unsuitable error) (*Job, *wire.Admin, error) {
 		return nil, nil, unsuitable
 	}
 	admin, err := wire.NewAdmin(wire.Options{
-		NameServers: j.Profile.NameServers, Cluster: j.Profile.Cluster, Access: j.adminAccess, Log: slog.New(slog.DiscardHandler),
+		NameServers: j.Profile.NameServers,
+		Cluster:     j.Profile.Cluster,
+		Access:      j.adminAccess,
+		Log:         slog.New(slog.DiscardHandler),
 	})
 	return j, admin, err
 }

@@ -65,8 +65,16 @@ func (j *Job) protocol() profiles.Protocol { return profiles.Protocol(j.driverSp
 func (j *Job) driverOptions(addresses []string, log *slog.Logger) driver.Options {
 	p := j.Profile
 	return driver.Options{
-		System: p.System.String(), Addresses: addresses, User: p.Access.AccessKey, Password: p.Access.SecretKey, TLS: j.access.TLS,
-		Cluster: p.Cluster, Namespace: p.Namespace, Client: p.Client, CompileSQL: compileSQL, Log: log,
+		System:     p.System.String(),
+		Addresses:  addresses,
+		User:       p.Access.AccessKey,
+		Password:   p.Access.SecretKey,
+		TLS:        j.access.TLS,
+		Cluster:    p.Cluster,
+		Namespace:  p.Namespace,
+		Client:     p.Client,
+		CompileSQL: compileSQL,
+		Log:        log,
 	}
 }
 

@@ -98,8 +98,13 @@ func (r *run) runExperiments(ctx context.Context, cluster profiles.Cluster) (*re
 	result := &results.FeatureTarget{Profile: r.Profile.Name, Driver: r.Options.Driver}
 	ofDriver, _ := driverCapabilities(r.Options.Driver, r.Profile) // Prepare has checked the options
 	target := &features.Target{
-		Driver: client, Admin: admin.(driver.Provisioner), Prefix: "rmqbench-" + r.targetRunID(), Proxied: r.Profile.UsesProxy(),
-		Elects: r.Profile.Elects(), Brokers: map[string]string{}, Capabilities: []driver.Capabilities{ofDriver, targetCapabilities(r.Profile)},
+		Driver:       client,
+		Admin:        admin.(driver.Provisioner),
+		Prefix:       "rmqbench-" + r.targetRunID(),
+		Proxied:      r.Profile.UsesProxy(),
+		Elects:       r.Profile.Elects(),
+		Brokers:      map[string]string{},
+		Capabilities: []driver.Capabilities{ofDriver, targetCapabilities(r.Profile)},
 	}
 	for _, n := range r.describeNodes(ctx, cluster) {
 		if n.Role == profiles.RoleBroker {

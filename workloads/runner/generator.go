@@ -144,9 +144,17 @@ func (a *assignment) serve(conn *rpc.Conn) (stop func(), err error) {
 	}
 	undo = append(undo, func() { _ = client.Close() })
 	cfg := load.Config{
-		Plan: job.Plan, Driver: client, CompileSQL: compileSQL, Log: log, Shard: load.Shard{Index: a.Index, Of: a.Generators},
-		RunID: a.RunID, Isolate: a.Isolate, Broker: a.Broker,
-		Proxied: job.Profile.UsesProxy(), Namespace: job.Profile.Namespace, ClientOnly: job.Profile.ClientOnly(),
+		Plan:       job.Plan,
+		Driver:     client,
+		CompileSQL: compileSQL,
+		Log:        log,
+		Shard:      load.Shard{Index: a.Index, Of: a.Generators},
+		RunID:      a.RunID,
+		Isolate:    a.Isolate,
+		Broker:     a.Broker,
+		Proxied:    job.Profile.UsesProxy(),
+		Namespace:  job.Profile.Namespace,
+		ClientOnly: job.Profile.ClientOnly(),
 	}
 	stopLoad, err := load.Serve(conn, cfg)
 	if err != nil {

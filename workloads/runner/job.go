@@ -311,11 +311,19 @@ func (j *Job) Describe() *results.Run {
 	workload := load.Workload(j.Plan, set)
 	workload.TargetKeys, workload.LocatorKeys = j.Profile.KeysIn(set)
 	return &results.Run{
-		Schema: results.Schema, Driver: j.Options.Driver, Tool: identifyTool(), Workload: workload,
-		Generators: j.Options.Fleet.describe(), Image: j.Options.Remote.describe(),
+		Schema:     results.Schema,
+		Driver:     j.Options.Driver,
+		Tool:       identifyTool(),
+		Workload:   workload,
+		Generators: j.Options.Fleet.describe(),
+		Image:      j.Options.Remote.describe(),
 		Profile: results.Profile{
-			Name: j.Profile.Name, File: j.Profile.File, System: string(j.Profile.System), Kind: string(j.Profile.Kind),
-			Settings: map[string]string{}, ClientOnly: j.Profile.ClientOnly(),
+			Name:       j.Profile.Name,
+			File:       j.Profile.File,
+			System:     string(j.Profile.System),
+			Kind:       string(j.Profile.Kind),
+			Settings:   map[string]string{},
+			ClientOnly: j.Profile.ClientOnly(),
 		},
 	}
 }

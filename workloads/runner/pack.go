@@ -33,8 +33,14 @@ type packedJob struct {
 // pack packs the job with plan, which is the job's own plan or is derived from it.
 func (j *Job) pack(plan *workloads.Plan) (p packedJob, err error) {
 	p = packedJob{
-		Plan: plan, Notes: plan.Notes, Profile: *j.Profile, Warnings: j.Warnings,
-		Driver: j.Options.Driver, Set: RedactSets(j.Options.Set), Verbose: j.Options.Verbose, Pprof: j.Options.Pprof,
+		Plan:     plan,
+		Notes:    plan.Notes,
+		Profile:  *j.Profile,
+		Warnings: j.Warnings,
+		Driver:   j.Options.Driver,
+		Set:      RedactSets(j.Options.Set),
+		Verbose:  j.Options.Verbose,
+		Pprof:    j.Options.Pprof,
 	}
 	for _, producer := range plan.Producers {
 		p.Bodies = append(p.Bodies, producer.Content.Data)
@@ -81,8 +87,10 @@ func (p *packedJob) unpack(dir string) (j *Job, err error) {
 		}
 	}
 	j = &Job{
-		Plan: p.Plan, Profile: &p.Profile, Warnings: p.Warnings,
-		Options: Options{Driver: p.Driver, Set: p.Set, Verbose: p.Verbose, Pprof: p.Pprof, Abort: context.Background()},
+		Plan:     p.Plan,
+		Profile:  &p.Profile,
+		Warnings: p.Warnings,
+		Options:  Options{Driver: p.Driver, Set: p.Set, Verbose: p.Verbose, Pprof: p.Pprof, Abort: context.Background()},
 	}
 	if j.access, err = newAccess(p.Profile.Access); err != nil {
 		return nil, err

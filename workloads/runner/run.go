@@ -136,9 +136,13 @@ func (r *run) withLog(ctx context.Context, measure func(context.Context) error) 
 	lines := spool.New(maxLogLines)
 	direct := slog.New(slog.NewTextHandler(logFile, nil))
 	defer lines.Flush()
-	r.logFile = spool.Writer{Queue: lines, To: logFile, ReportSkip: func(n int) {
-		direct.Warn("lines of the log were dropped", "count", n)
-	}}
+	r.logFile = spool.Writer{
+		Queue: lines,
+		To:    logFile,
+		ReportSkip: func(n int) {
+			direct.Warn("lines of the log were dropped", "count", n)
+		},
+	}
 	r.log = slog.New(slog.NewTextHandler(r.logFile, nil))
 
 	return measure(ctx)
@@ -215,9 +219,16 @@ func (r *run) measure(ctx context.Context) error {
 func (r *run) withTarget(ctx context.Context, use func(context.Context, profiles.Cluster) error) (err error) {
 	external := r.Profile.Kind == profiles.External
 	opt := profiles.Options{
-		Dir: filepath.Join(r.dir, "nodes"), Temp: r.Options.Data, Notice: r.observer.Note,
-		Command: r.Options.NodeCommand, Admin: r.adminAccess, Faults: faultActions(r.Plan), Temporary: r.claimData,
-		Operator: r.operator, TLS: r.access.TLS, Pprof: r.Options.Pprof,
+		Dir:       filepath.Join(r.dir, "nodes"),
+		Temp:      r.Options.Data,
+		Notice:    r.observer.Note,
+		Command:   r.Options.NodeCommand,
+		Admin:     r.adminAccess,
+		Faults:    faultActions(r.Plan),
+		Temporary: r.claimData,
+		Operator:  r.operator,
+		TLS:       r.access.TLS,
+		Pprof:     r.Options.Pprof,
 	}
 	if !external {
 		opt.Overrides = brokerOverrides(r.Plan, r.overrides)
@@ -367,15 +378,35 @@ func (r *run) runLoad(ctx context.Context, cluster profiles.Cluster) error {
 	sampler := sampling.New(r.samplingConfig(cluster))
 	defer sampler.Close()
 	measured, err := r.generate(ctx, cluster, load.Config{
-		Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Broker: timing, External: r.Profile.Kind == profiles.External,
-		RunID: r.targetRunID(), Isolate: !r.Profile.ClientOnly() && (r.Profile.Kind == profiles.External || r.shared != nil),
-		DriverName: r.result.Driver, Proxied: r.Profile.UsesProxy(),
-		Namespace: r.Profile.Namespace, ClientOnly: r.Profile.ClientOnly(), Preflight: preflight,
-		SharedGroups: r.sharedGroups(), EarlierRuns: r.Options.History.add(r.targetRunID()), Confirm: r.confirmSending,
-		Nodes: cluster.Nodes, Faults: r.newFaultInjector(cluster), Exits: exits.forward,
-		Out: r.writer, Ledger: filepath.Join(r.dir, results.LedgerFile), Progress: r.observer.Progress, Log: r.log,
-		NodeStates: r.nodeStates(cluster), ShowErrors: showErrors, AbortAfter: r.abortAfter(), EndLoad: r.Options.EndLoad,
-		Sampler: sampler, Notice: func(m i18n.Message) { r.observer.Note(i18n.Sprintf("Note: %s", m)) },
+		Plan:         plan,
+		Driver:       client,
+		Admin:        admin,
+		CompileSQL:   compileSQL,
+		Broker:       timing,
+		External:     r.Profile.Kind == profiles.External,
+		RunID:        r.targetRunID(),
+		Isolate:      !r.Profile.ClientOnly() && (r.Profile.Kind == profiles.External || r.shared != nil),
+		DriverName:   r.result.Driver,
+		Proxied:      r.Profile.UsesProxy(),
+		Namespace:    r.Profile.Namespace,
+		ClientOnly:   r.Profile.ClientOnly(),
+		Preflight:    preflight,
+		SharedGroups: r.sharedGroups(),
+		EarlierRuns:  r.Options.History.add(r.targetRunID()),
+		Confirm:      r.confirmSending,
+		Nodes:        cluster.Nodes,
+		Faults:       r.newFaultInjector(cluster),
+		Exits:        exits.forward,
+		Out:          r.writer,
+		Ledger:       filepath.Join(r.dir, results.LedgerFile),
+		Progress:     r.observer.Progress,
+		Log:          r.log,
+		NodeStates:   r.nodeStates(cluster),
+		ShowErrors:   showErrors,
+		AbortAfter:   r.abortAfter(),
+		EndLoad:      r.Options.EndLoad,
+		Sampler:      sampler,
+		Notice:       func(m i18n.Message) { r.observer.Note(i18n.Sprintf("Note: %s", m)) },
 	})
 	if err != nil {
 		return loadStartError(explainSetupError(explainAuthError(err, r.Profile), r.Profile), exits.firstExit(exitGrace))
@@ -405,9 +436,15 @@ func (r *run) samplingConfig(cluster profiles.Cluster) sampling.Config {
 		return sampling.Config{Log: r.log}
 	}
 	return sampling.Config{
-		NameServers: cluster.NameServers(), Cluster: r.Profile.Cluster, ClientOnly: r.Profile.ClientOnly(),
-		Proxies: r.result.Profile.Endpoints, GRPC: r.protocol() != profiles.Remoting,
-		Credentials: r.adminAccess.Credentials, TLS: r.adminAccess.TLS, ProxyTLS: r.access.TLS, Log: r.log,
+		NameServers: cluster.NameServers(),
+		Cluster:     r.Profile.Cluster,
+		ClientOnly:  r.Profile.ClientOnly(),
+		Proxies:     r.result.Profile.Endpoints,
+		GRPC:        r.protocol() != profiles.Remoting,
+		Credentials: r.adminAccess.Credentials,
+		TLS:         r.adminAccess.TLS,
+		ProxyTLS:    r.access.TLS,
+		Log:         r.log,
 	}
 }
 

@@ -60,7 +60,9 @@ func (o *Options) checkSettings(p *profiles.Profile, plan *workloads.Plan, sets 
 	err = p.CheckSettings(context.Background(), profiles.CheckOptions{
 		Overrides: []profiles.Overrides{{Source: i18n.Sprintf("workload %s", plan.Name), Values: plan.Broker},
 			{Source: i18n.Sprintf("command line"), Values: sets.broker}},
-		Go: o.NodeSchema, Download: o.Download, Notice: o.notice,
+		Go:       o.NodeSchema,
+		Download: o.Download,
+		Notice:   o.notice,
 		Ignored: func(e *profiles.SettingError) {
 			warn(i18n.Coded("conf.unknownKey", "a key has no effect: %s", e))
 		},
@@ -166,8 +168,13 @@ func ignoredSettings(n results.Node, requested map[string]string) (ignored []res
 	for _, key := range slices.Sorted(maps.Keys(requested)) {
 		got, known := effective[key]
 		if !known || (!secret.IsName(key) && !dependsOnRole(key, effective) && !profiles.SameValue(requested[key], got)) {
-			ignored = append(ignored, results.IgnoredSetting{Node: n.Name, Key: key, Unknown: !known,
-				Requested: secret.ConcealValue(key, requested[key]), Effective: secret.ConcealValue(key, got)})
+			ignored = append(ignored, results.IgnoredSetting{
+				Node:      n.Name,
+				Key:       key,
+				Unknown:   !known,
+				Requested: secret.ConcealValue(key, requested[key]),
+				Effective: secret.ConcealValue(key, got),
+			})
 		}
 	}
 	return ignored

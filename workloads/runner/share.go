@@ -49,8 +49,12 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 	}
 	job.Profile.AdminAccess = profiles.Access{} // generators send no admin requests
 	a := assignment{
-		Job: job, Addresses: r.entryPoints(cluster), Generators: len(fleet.generators),
-		RunID: cfg.RunID, Isolate: cfg.Isolate, Broker: cfg.Broker,
+		Job:        job,
+		Addresses:  r.entryPoints(cluster),
+		Generators: len(fleet.generators),
+		RunID:      cfg.RunID,
+		Isolate:    cfg.Isolate,
+		Broker:     cfg.Broker,
 	}
 	defer r.endGenerators()
 	if err := load.CallAll(fleet.generators, func(i int, conn *rpc.Conn) error {
@@ -72,10 +76,14 @@ func (r *run) generate(ctx context.Context, cluster profiles.Cluster, cfg load.C
 // runEngine calls load.Measure, and saves pprof profiles if the job asks for them.
 func (r *run) runEngine(ctx context.Context, cluster profiles.Cluster, cfg load.Config) (*judge.Measurement, error) {
 	if r.Options.Pprof {
-		p := &profiler{cluster: cluster, dir: filepath.Join(r.dir, results.PprofDir), note: func(text i18n.Message) {
-			r.log.Warn(text.Text)
-			r.observer.Note(text)
-		}}
+		p := &profiler{
+			cluster: cluster,
+			dir:     filepath.Join(r.dir, results.PprofDir),
+			note: func(text i18n.Message) {
+				r.log.Warn(text.Text)
+				r.observer.Note(text)
+			},
+		}
 		cfg.Measuring = func(measuring context.Context) { p.start(measuring, r.Job) }
 		defer p.recording.Wait()
 	}

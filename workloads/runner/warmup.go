@@ -63,9 +63,16 @@ func (r *run) warmUp(ctx context.Context, cluster profiles.Cluster, exits *exitW
 	idle := true
 	for i, plan := range r.Plan.WarmUp(maxWarmUp) {
 		cfg := load.Config{
-			Plan: plan, Driver: client, Admin: admin, CompileSQL: compileSQL, Exits: exits.forward, Log: r.log,
-			RunID: fmt.Sprintf("%s-warm-up-%d", r.targetRunID(), i+1), Isolate: true,
-			Namespace: r.Profile.Namespace, Proxied: r.Profile.UsesProxy(),
+			Plan:       plan,
+			Driver:     client,
+			Admin:      admin,
+			CompileSQL: compileSQL,
+			Exits:      exits.forward,
+			Log:        r.log,
+			RunID:      fmt.Sprintf("%s-warm-up-%d", r.targetRunID(), i+1),
+			Isolate:    true,
+			Namespace:  r.Profile.Namespace,
+			Proxied:    r.Profile.UsesProxy(),
 		}
 		warm, err := r.loadUntilJITIdle(ctx, cfg, cluster)
 		if ctx.Err() != nil {

@@ -29,9 +29,14 @@ type artemis struct {
 // and the parameters of the acceptor (acceptor.). Artemis checks the elements against its schema when it starts.
 func NewArtemis(spec *target.Spec, opt target.Options) target.Adapter {
 	version := cmp.Or(spec.Java.Version, "2.57.0")
-	product := javadist.Product{Name: "Artemis", Version: version, MinJava: 17, Artifacts: []string{
-		logger, "org.apache.artemis:artemis-server:" + version, "org.apache.artemis:artemis-amqp-protocol:" + version,
-	}}
+	product := javadist.Product{
+		Name:    "Artemis",
+		Version: version,
+		MinJava: 17,
+		Artifacts: []string{
+			logger, "org.apache.artemis:artemis-server:" + version, "org.apache.artemis:artemis-amqp-protocol:" + version,
+		},
+	}
 	return &artemis{server{javadist.Server{Base: target.Base{Spec: spec, Options: opt}, Product: product}}, rand.Text()}
 }
 

@@ -70,8 +70,10 @@ type relayedConn struct {
 // NewRelay connects sandboxes that have network namespaces. All ports are closed at first.
 func NewRelay(nodes []*Sandbox) *Relay {
 	r := &Relay{
-		ends:  append([]*Sandbox{nil}, nodes...),
-		links: map[direction]*link{}, listeners: map[listenerKey]*net.TCPListener{}, conns: map[*relayedConn]struct{}{},
+		ends:      append([]*Sandbox{nil}, nodes...),
+		links:     map[direction]*link{},
+		listeners: map[listenerKey]*net.TCPListener{},
+		conns:     map[*relayedConn]struct{}{},
 	}
 	for _, from := range r.ends {
 		for _, to := range r.ends {

@@ -44,9 +44,14 @@ type adapter struct{ javadist.Server }
 // New returns the adapter for a profile. It does no I/O.
 func New(spec *target.Spec, opt target.Options) target.Adapter {
 	version := cmp.Or(spec.Java.Version, "4.4.0")
-	product := javadist.Product{Name: "Kafka", Version: version, MinJava: 17, Artifacts: []string{
-		"org.slf4j:slf4j-simple:1.7.36", "org.apache.kafka:kafka_2.13:" + version,
-	}}
+	product := javadist.Product{
+		Name:    "Kafka",
+		Version: version,
+		MinJava: 17,
+		Artifacts: []string{
+			"org.slf4j:slf4j-simple:1.7.36", "org.apache.kafka:kafka_2.13:" + version,
+		},
+	}
 	return &adapter{javadist.Server{Base: target.Base{Spec: spec, Options: opt, Managed: managedKeys}, Product: product}}
 }
 

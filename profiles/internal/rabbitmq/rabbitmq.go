@@ -174,7 +174,11 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 			self.ConfigFile: target.FormatSettings(conf), in("enabled_plugins"): []byte(plugins),
 			in(".erlang.cookie"): []byte(a.cookie), in("rmqbench_epmd.erl"): epmdSource,
 		},
-		Settings: settings, Version: a.version, ReadyLine: "Server startup complete", ReadyTimeout: readyTimeout, StopTimeout: stopTimeout,
+		Settings:     settings,
+		Version:      a.version,
+		ReadyLine:    "Server startup complete",
+		ReadyTimeout: readyTimeout,
+		StopTimeout:  stopTimeout,
 	}
 }
 

@@ -208,7 +208,9 @@ func (v *inspector) countCaughtUp(ctx context.Context, g target.Group) int {
 	end := g.Replicas[slices.IndexFunc(g.Replicas, func(r target.Replica) bool { return r.Address == g.Master })].Offset
 	if end == 0 {
 		header := protocol.SendMessageRequestHeader{
-			ProducerGroup: "rmqbench", Topic: "BenchmarkTest", DefaultTopic: protocol.TopicAutoCreate, // 4.x always has the topic
+			ProducerGroup: "rmqbench",
+			Topic:         "BenchmarkTest",
+			DefaultTopic:  protocol.TopicAutoCreate, // 4.x always has the topic
 			BornTimestamp: time.Now().UnixMilli(),
 		}
 		_, err := v.at(g.Master).Do(ctx, &protocol.Command{Code: protocol.CodeSendMessageV2, Header: &header, Body: []byte("probe")})

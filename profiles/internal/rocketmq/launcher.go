@@ -193,8 +193,11 @@ func (l *launcher) Configure(node int, all []target.Placement) target.Launch {
 
 func (l *launcher) goLaunch(n *target.NodeSpec, dir string) target.Launch {
 	launch := target.Launch{
-		Argv: append(slices.Clone(l.opt.Command), n.Program()), Env: []string{"HOME=" + dir, "ROCKETMQ_HOME=" + dir},
-		Version: "refbroker", ReadyTimeout: goReadyTimeout, StopTimeout: goStopTimeout,
+		Argv:         append(slices.Clone(l.opt.Command), n.Program()),
+		Env:          []string{"HOME=" + dir, "ROCKETMQ_HOME=" + dir},
+		Version:      "refbroker",
+		ReadyTimeout: goReadyTimeout,
+		StopTimeout:  goStopTimeout,
 	}
 	if l.spec.MaxProcs > 0 {
 		launch.Env = append(launch.Env, "GOMAXPROCS="+strconv.Itoa(l.spec.MaxProcs))
@@ -209,7 +212,11 @@ func (l *launcher) javaLaunch(n *target.NodeSpec, dir string) target.Launch {
 	java := l.java.For(n.Program())
 	argv := append(java.Command(l.spec, n, dir, append(java.Flags(n.Program()), java.ModuleFlags()...)...), javadist.MainClass(n.Program()))
 	return target.Launch{
-		Argv: argv, Env: []string{"ROCKETMQ_HOME=" + java.Home}, OwnLogs: "logs/rocketmqlogs/*.log",
-		Version: java.Version, ReadyTimeout: javaReadyTimeout, StopTimeout: javaStopTimeout,
+		Argv:         argv,
+		Env:          []string{"ROCKETMQ_HOME=" + java.Home},
+		OwnLogs:      "logs/rocketmqlogs/*.log",
+		Version:      java.Version,
+		ReadyTimeout: javaReadyTimeout,
+		StopTimeout:  javaStopTimeout,
 	}
 }

@@ -60,8 +60,11 @@ func (a *adapter) javaChecker(ctx context.Context, opt target.CheckOptions) (*se
 	}
 	name := "Apache RocketMQ " + java.Version
 	if want.VersionRequired && java.Version != want.Version {
-		return nil, &target.SettingError{Source: i18n.Sprintf("java.version=%s", want.Version), Key: "java.version",
-			Reason: i18n.Sprintf("ROCKETMQ_HOME has %s, which would run instead; unset ROCKETMQ_HOME or leave java.version out", name)}
+		return nil, &target.SettingError{
+			Source: i18n.Sprintf("java.version=%s", want.Version),
+			Key:    "java.version",
+			Reason: i18n.Sprintf("ROCKETMQ_HOME has %s, which would run instead; unset ROCKETMQ_HOME or leave java.version out", name),
+		}
 	}
 	schema, err := java.ReadSchema()
 	for _, n := range a.spec.Nodes {
@@ -145,9 +148,12 @@ func (k *settingsChecker) checkFile(n *target.NodeSpec, requested, file map[stri
 	}
 	for _, key := range slices.Sorted(maps.Keys(requested)) {
 		if !SameValue(requested[key], effective[key]) {
-			problems = append(problems, &target.SettingError{Source: k.source(n, key), Key: key,
+			problems = append(problems, &target.SettingError{
+				Source: k.source(n, key),
+				Key:    key,
 				Reason: i18n.Sprintf("%s: %s would use %q instead of %q", key, k.name,
-					secret.ConcealValue(key, effective[key]), secret.ConcealValue(key, requested[key]))})
+					secret.ConcealValue(key, effective[key]), secret.ConcealValue(key, requested[key])),
+			})
 		}
 	}
 	return problems

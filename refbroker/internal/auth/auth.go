@@ -48,8 +48,12 @@ func NewGate(s *Settings, cluster string, find Finder, log *slog.Logger) *Gate {
 		return nil
 	}
 	return &Gate{
-		settings: *s, cluster: cluster, find: find, rejections: rejectionLog{log: log, entries: map[rejectionKey]rejectionEntry{}},
-		authnWhitelist: parseWhitelist(s.AuthenticationWhitelist), authzWhitelist: parseWhitelist(s.AuthorizationWhitelist),
+		settings:       *s,
+		cluster:        cluster,
+		find:           find,
+		rejections:     rejectionLog{log: log, entries: map[rejectionKey]rejectionEntry{}},
+		authnWhitelist: parseWhitelist(s.AuthenticationWhitelist),
+		authzWhitelist: parseWhitelist(s.AuthorizationWhitelist),
 	}
 }
 

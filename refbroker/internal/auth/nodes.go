@@ -60,8 +60,10 @@ func NewNodeGate(s NodeSettings, log *slog.Logger) (*NodeGate, error) {
 		return nil, err
 	}
 	return &NodeGate{
-		credentials: credentials, secret: protocol.NewSecret(credentials.SecretKey), allowOthers: s.AllowUnauthenticatedNodes,
-		rejections: rejectionLog{log: log, entries: map[rejectionKey]rejectionEntry{}},
+		credentials: credentials,
+		secret:      protocol.NewSecret(credentials.SecretKey),
+		allowOthers: s.AllowUnauthenticatedNodes,
+		rejections:  rejectionLog{log: log, entries: map[rejectionKey]rejectionEntry{}},
 	}, nil
 }
 

@@ -129,8 +129,12 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 			"set brokerIP1 and brokerIP2 to its address", "brokerIP1", cfg.BrokerIP1)
 	}
 	cfg.Metrics.Network = cfg.Hooks.Network
-	transport := remoting.ServerOptions{Hooks: cfg.Hooks, Log: log,
-		Idle: remoting.IdleSeconds(cfg.ServerChannelMaxIdleSeconds), Budget: cfg.Memory.New()}
+	transport := remoting.ServerOptions{
+		Hooks:  cfg.Hooks,
+		Log:    log,
+		Idle:   remoting.IdleSeconds(cfg.ServerChannelMaxIdleSeconds),
+		Budget: cfg.Memory.New(),
+	}
 	if err := cfg.TLSSettings.ApplyTo(&transport); err != nil {
 		return nil, err
 	}
@@ -140,10 +144,18 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 	}
 	credentials, _ := cfg.Access.Credentials() // validated above
 	b := &Broker{
-		cfg: conf.NewLive(&cfg, cfg.File), log: log, fs: cmp.Or(cfg.FS, vfs.OS),
-		acl: acl.New(&cfg, log), pools: config.NewPools(&cfg), masterRole: cfg.BrokerRole,
-		transport: transport, roleWait: startupTimeout, topologyWait: 500 * time.Millisecond,
-		orphaned: make(chan struct{}, 1), ready: make(chan struct{}), stop: make(chan struct{}),
+		cfg:          conf.NewLive(&cfg, cfg.File),
+		log:          log,
+		fs:           cmp.Or(cfg.FS, vfs.OS),
+		acl:          acl.New(&cfg, log),
+		pools:        config.NewPools(&cfg),
+		masterRole:   cfg.BrokerRole,
+		transport:    transport,
+		roleWait:     startupTimeout,
+		topologyWait: 500 * time.Millisecond,
+		orphaned:     make(chan struct{}, 1),
+		ready:        make(chan struct{}),
+		stop:         make(chan struct{}),
 	}
 	b.cfg.Check = config.UpdateCheck(b.cfg.Get)
 	b.cfg.Dynamic = config.DynamicKeys
@@ -159,8 +171,11 @@ func New(cfg Config, log *slog.Logger) (*Broker, error) {
 		b.masterRole = config.RoleSyncMaster
 	}
 	b.client = peers.Client{Client: remoting.NewClient(remoting.ClientOptions{
-		Network: vnet.Redirect(vnet.OrTCP(cfg.Hooks.Network), b.ResolveOwn),
-		Log:     log, Timeout: peers.Timeout, TLS: encrypted, Credentials: credentials,
+		Network:     vnet.Redirect(vnet.OrTCP(cfg.Hooks.Network), b.ResolveOwn),
+		Log:         log,
+		Timeout:     peers.Timeout,
+		TLS:         encrypted,
+		Credentials: credentials,
 	})}
 	b.newServers()
 	return b, nil
@@ -293,12 +308,24 @@ func (b *Broker) openStore(ctx context.Context, cfg *Config, host netip.AddrPort
 func (b *Broker) createParts(cfg *Config) (err error) {
 	t, started := b.tables, time.Now()
 	b.registrar = peers.NewRegistrar(peers.Deps{
-		Config: b.cfg, Log: b.log, Client: b.client, Topics: t.Topics, Role: b.role, Stop: b.stop,
+		Config: b.cfg,
+		Log:    b.log,
+		Client: b.client,
+		Topics: t.Topics,
+		Role:   b.role,
+		Stop:   b.stop,
 	})
 	b.routes = peers.NewRoutes(b.registrar)
 	b.writer = put.New(put.Deps{
-		Config: b.cfg, Log: b.log, Store: b.store, Topics: t.Topics, Stats: b.stats, Metrics: b.metrics,
-		Role: b.role, Client: b.client, Routes: b.routes,
+		Config:  b.cfg,
+		Log:     b.log,
+		Store:   b.store,
+		Topics:  t.Topics,
+		Stats:   b.stats,
+		Metrics: b.metrics,
+		Role:    b.role,
+		Client:  b.client,
+		Routes:  b.routes,
 	})
 	if b.delay, err = delay.New(b.fs, cfg, b.log, b.writer.Bridge(), b.writer.CountDelivered); err != nil {
 		return err
@@ -307,44 +334,128 @@ func (b *Broker) createParts(cfg *Config) (err error) {
 		return err
 	}
 	b.clients = clients.New(clients.Deps{
-		Config: b.cfg, Log: b.log, Topics: t.Topics, Groups: t.Groups, Filters: t.Filters, Modes: t.Modes,
-		Client: b.client, Registrar: b.registrar, Routes: b.routes,
-		OnLeave: func(conn *remoting.Conn, group string) { b.pop.CancelPops(conn, group) },
+		Config:    b.cfg,
+		Log:       b.log,
+		Topics:    t.Topics,
+		Groups:    t.Groups,
+		Filters:   t.Filters,
+		Modes:     t.Modes,
+		Client:    b.client,
+		Registrar: b.registrar,
+		Routes:    b.routes,
+		OnLeave:   func(conn *remoting.Conn, group string) { b.pop.CancelPops(conn, group) },
 	})
 	b.txn = txn.New(txn.Deps{
-		Config: b.cfg, Log: b.log, FS: b.fs, Store: b.store, Topics: t.Topics,
-		Offsets: t.Offsets, Metrics: b.metrics, Role: b.role, ACL: b.acl,
-		Clients: b.clients.Registry, Writer: b.writer,
+		Config:  b.cfg,
+		Log:     b.log,
+		FS:      b.fs,
+		Store:   b.store,
+		Topics:  t.Topics,
+		Offsets: t.Offsets,
+		Metrics: b.metrics,
+		Role:    b.role,
+		ACL:     b.acl,
+		Clients: b.clients.Registry,
+		Writer:  b.writer,
 	})
 	b.pop = pop.New(pop.Deps{
-		Config: b.cfg, Log: b.log, FS: b.fs, Store: b.store, Timer: b.timer, Topics: t.Topics,
-		Groups: t.Groups, Offsets: t.Offsets, Filters: t.Filters, Stats: b.stats, Metrics: b.metrics,
-		Role: b.role, Client: b.client, Routes: b.routes, Clients: b.clients.Registry, Writer: b.writer,
-		Started: started, OnHold: b.checkOrphaned,
+		Config:  b.cfg,
+		Log:     b.log,
+		FS:      b.fs,
+		Store:   b.store,
+		Timer:   b.timer,
+		Topics:  t.Topics,
+		Groups:  t.Groups,
+		Offsets: t.Offsets,
+		Filters: t.Filters,
+		Stats:   b.stats,
+		Metrics: b.metrics,
+		Role:    b.role,
+		Client:  b.client,
+		Routes:  b.routes,
+		Clients: b.clients.Registry,
+		Writer:  b.writer,
+		Started: started,
+		OnHold:  b.checkOrphaned,
 	})
 	b.pull = pull.New(pull.Deps{
-		Config: b.cfg, Log: b.log, Store: b.store, Topics: t.Topics, Groups: t.Groups, Offsets: t.Offsets,
-		Filters: t.Filters, Stats: b.stats, Role: b.role, Routes: b.routes, Clients: b.clients.Registry,
-		Stop: b.stop, OnHold: b.checkOrphaned,
+		Config:  b.cfg,
+		Log:     b.log,
+		Store:   b.store,
+		Topics:  t.Topics,
+		Groups:  t.Groups,
+		Offsets: t.Offsets,
+		Filters: t.Filters,
+		Stats:   b.stats,
+		Role:    b.role,
+		Routes:  b.routes,
+		Clients: b.clients.Registry,
+		Stop:    b.stop,
+		OnHold:  b.checkOrphaned,
 	})
 	b.send = send.New(send.Deps{
-		Config: b.cfg, Log: b.log, Store: b.store, Timer: b.timer, Topics: t.Topics, Groups: t.Groups,
-		Stats: b.stats, Metrics: b.metrics, Role: b.role, ACL: b.acl, Registrar: b.registrar,
-		Clients: b.clients.Registry, Locks: b.clients.Locks, Writer: b.writer, Delay: b.delay,
-		Txn: b.txn, Deliver: b.deliver,
+		Config:    b.cfg,
+		Log:       b.log,
+		Store:     b.store,
+		Timer:     b.timer,
+		Topics:    t.Topics,
+		Groups:    t.Groups,
+		Stats:     b.stats,
+		Metrics:   b.metrics,
+		Role:      b.role,
+		ACL:       b.acl,
+		Registrar: b.registrar,
+		Clients:   b.clients.Registry,
+		Locks:     b.clients.Locks,
+		Writer:    b.writer,
+		Delay:     b.delay,
+		Txn:       b.txn,
+		Deliver:   b.deliver,
 	})
 	b.replica = replica.New(replica.Deps{
-		Config: b.cfg, Log: b.log, FS: b.fs, Store: b.store, Timer: b.timer, Topics: t.Topics,
-		Groups: t.Groups, Offsets: t.Offsets, Modes: t.Modes, Role: b.role, ACL: b.acl,
-		Client: b.client, Registrar: b.registrar, Delay: b.delay, Identity: b.identity, Transitions: b,
-		Stop: b.stop,
+		Config:      b.cfg,
+		Log:         b.log,
+		FS:          b.fs,
+		Store:       b.store,
+		Timer:       b.timer,
+		Topics:      t.Topics,
+		Groups:      t.Groups,
+		Offsets:     t.Offsets,
+		Modes:       t.Modes,
+		Role:        b.role,
+		ACL:         b.acl,
+		Client:      b.client,
+		Registrar:   b.registrar,
+		Delay:       b.delay,
+		Identity:    b.identity,
+		Transitions: b,
+		Stop:        b.stop,
 	})
 	b.admin = admin.New(admin.Deps{
-		Config: b.cfg, Log: b.log, FS: b.fs, Store: b.store, Timer: b.timer, Topics: t.Topics,
-		Groups: t.Groups, Offsets: t.Offsets, Filters: t.Filters, Modes: t.Modes, Stats: b.stats,
-		Metrics: b.metrics, Role: b.role, ACL: b.acl, Registrar: b.registrar, Clients: b.clients.Registry,
-		Locks: b.clients.Locks, Delay: b.delay, Txn: b.txn, Pop: b.pop,
-		Pull: b.pull, Pools: &b.pools, Advertise: b.readvertise, Started: started,
+		Config:    b.cfg,
+		Log:       b.log,
+		FS:        b.fs,
+		Store:     b.store,
+		Timer:     b.timer,
+		Topics:    t.Topics,
+		Groups:    t.Groups,
+		Offsets:   t.Offsets,
+		Filters:   t.Filters,
+		Modes:     t.Modes,
+		Stats:     b.stats,
+		Metrics:   b.metrics,
+		Role:      b.role,
+		ACL:       b.acl,
+		Registrar: b.registrar,
+		Clients:   b.clients.Registry,
+		Locks:     b.clients.Locks,
+		Delay:     b.delay,
+		Txn:       b.txn,
+		Pop:       b.pop,
+		Pull:      b.pull,
+		Pools:     &b.pools,
+		Advertise: b.readvertise,
+		Started:   started,
 	})
 	cfg.Memory.BoundTables(&t.Topics.Memory, &t.Groups.Memory, &t.Offsets.Memory, &t.Filters.Memory, &t.Modes.Memory,
 		&b.stats.Memory, &b.clients.Registry.Memory, &b.clients.Locks.Memory,
@@ -510,7 +621,10 @@ func (b *Broker) openTimer() (err error) {
 		return nil
 	}
 	b.timer, err = timer.Open(timer.Options{
-		FS: b.fs, Log: b.log, Root: b.cfg.Get().StorePathRootDir, Store: b.writer.Bridge(),
+		FS:          b.fs,
+		Log:         b.log,
+		Root:        b.cfg.Get().StorePathRootDir,
+		Store:       b.writer.Bridge(),
 		Settings:    func() *timer.Settings { return &b.cfg.Get().Settings },
 		OnDelivered: b.writer.CountDelivered,
 		OnEnqueued:  b.metrics.CountTimerEnqueue,

@@ -92,8 +92,11 @@ func endMarkerUnit() []byte {
 // decodeUnit reads the unit at the start of b. Its size is 0 if there is none.
 func decodeUnit(b []byte) unit {
 	return unit{
-		at: int64(be.Uint64(b)), size: int32(be.Uint32(b[8:])), tags: int64(be.Uint64(b[12:])),
-		time: int64(be.Uint64(b[20:])), offset: int64(be.Uint64(b[28:])),
+		at:     int64(be.Uint64(b)),
+		size:   int32(be.Uint32(b[8:])),
+		tags:   int64(be.Uint64(b[12:])),
+		time:   int64(be.Uint64(b[20:])),
+		offset: int64(be.Uint64(b[28:])),
 	}
 }
 

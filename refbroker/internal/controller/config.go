@@ -73,16 +73,27 @@ var DynamicKeys = []string{
 // DefaultConfig returns Java's defaults.
 func DefaultConfig() Config {
 	return Config{
-		RocketmqHome:    conf.RocketMQHome(),
-		ConfigStorePath: filepath.Join(conf.Home(), "controller", "controller.properties"),
-		ConfigBlackList: "configBlackList;configStorePath",
-		BindAddress:     "0.0.0.0", MaxIdle: 120,
-		Type:       typeDLedger,
-		JRaftGroup: "jRaft-Controller", JRaftSelf: "localhost:9880", JRaftPeers: "localhost:9880,localhost:9881,localhost:9882",
-		JRaftAddrs: "localhost:9770,localhost:9771,localhost:9772", JRaftElectionTimeout: 1000, JRaftSnapshotSeconds: 3600,
-		ScanInterval: 5000, ScanMasterInterval: 5000, ElectRetries: 3, Notify: true,
-		Threads: 16, QueueCapacity: 50_000,
-		TLSSettings: remoting.DefaultTLSSettings(), Metrics: exporter.DefaultSettings(), Memory: budget.DefaultSettings(),
+		RocketmqHome:         conf.RocketMQHome(),
+		ConfigStorePath:      filepath.Join(conf.Home(), "controller", "controller.properties"),
+		ConfigBlackList:      "configBlackList;configStorePath",
+		BindAddress:          "0.0.0.0",
+		MaxIdle:              120,
+		Type:                 typeDLedger,
+		JRaftGroup:           "jRaft-Controller",
+		JRaftSelf:            "localhost:9880",
+		JRaftPeers:           "localhost:9880,localhost:9881,localhost:9882",
+		JRaftAddrs:           "localhost:9770,localhost:9771,localhost:9772",
+		JRaftElectionTimeout: 1000,
+		JRaftSnapshotSeconds: 3600,
+		ScanInterval:         5000,
+		ScanMasterInterval:   5000,
+		ElectRetries:         3,
+		Notify:               true,
+		Threads:              16,
+		QueueCapacity:        50_000,
+		TLSSettings:          remoting.DefaultTLSSettings(),
+		Metrics:              exporter.DefaultSettings(),
+		Memory:               budget.DefaultSettings(),
 	}
 }
 

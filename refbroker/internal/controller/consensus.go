@@ -94,13 +94,21 @@ func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, onLeade
 	changes := make(chan bool, 16) // Raft blocks when it is full
 	rc.NotifyCh = changes
 	c.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: s, MaxPool: 3, Timeout: rpcTimeout, Logger: rc.Logger,
+		Stream:  s,
+		MaxPool: 3,
+		Timeout: rpcTimeout,
+		Logger:  rc.Logger,
 		// No pipelining: if a follower rejects an entry while the next is being sent, Raft's pipeline blocks
 		// forever, and with it the replication to that follower and the shutdown.
 		MaxRPCsInFlight: 1,
 	})
 	guard := &requestGuard{
-		NetworkTransport: c.transport, voters: f.voters, snaps: f.snaps, rpcs: make(chan raft.RPC), stop: c.stop, log: log,
+		NetworkTransport: c.transport,
+		voters:           f.voters,
+		snaps:            f.snaps,
+		rpcs:             make(chan raft.RPC),
+		stop:             c.stop,
+		log:              log,
 	}
 	var transport raft.Transport = guard
 	if f.isNew() && len(s.group.Load().peers) > 1 {

@@ -167,7 +167,9 @@ func (c *Controller) announceElection(name string, o applyResult, since time.Tim
 func (c *Controller) notify(name string, id int64, s *syncStateInfo, since time.Time) {
 	addr := s.Replicas[id].Addr
 	cmd := &protocol.Command{
-		Code: protocol.CodeNotifyBrokerRoleChanged, Header: new(s.masterInfo()), Body: protocol.Marshal(s.syncState()),
+		Code:   protocol.CodeNotifyBrokerRoleChanged,
+		Header: new(s.masterInfo()),
+		Body:   protocol.Marshal(s.syncState()),
 	}
 	log := c.log.With("cluster", s.Cluster, "broker", name, "id", id, "addr", addr, "epoch", s.MasterEpoch)
 	done := func(resp *protocol.Command, err error) {

@@ -82,7 +82,9 @@ func (c *Controller) nextBrokerID(_ *remoting.Request, q *protocol.GetNextBroker
 		next = s.NextID
 	}
 	return newResponse(statusOK, &protocol.GetNextBrokerIDResponseHeader{
-		ClusterName: q.ClusterName, BrokerName: q.BrokerName, NextBrokerID: next,
+		ClusterName:  q.ClusterName,
+		BrokerName:   q.BrokerName,
+		NextBrokerID: next,
 	}, nil)
 }
 
@@ -208,7 +210,9 @@ func (c *Controller) replicaInfo(_ *remoting.Request, q *protocol.GetReplicaInfo
 	}
 	m := s.masterInfo()
 	return newResponse(statusOK, &protocol.GetReplicaInfoResponseHeader{
-		MasterBrokerID: m.MasterBrokerID, MasterAddress: m.MasterAddress, MasterEpoch: m.MasterEpoch,
+		MasterBrokerID: m.MasterBrokerID,
+		MasterAddress:  m.MasterAddress,
+		MasterEpoch:    m.MasterEpoch,
 	}, s.syncState())
 }
 
@@ -258,7 +262,10 @@ func (c *Controller) replicasInfo(name string, s *syncStateInfo) protocol.Replic
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.Replicas)) {
 		r := protocol.ReplicaIdentity{
-			BrokerName: name, BrokerID: id, BrokerAddress: s.Replicas[id].Addr, Alive: c.live.isAlive(s.identity(name, id)),
+			BrokerName:    name,
+			BrokerID:      id,
+			BrokerAddress: s.Replicas[id].Addr,
+			Alive:         c.live.isAlive(s.identity(name, id)),
 		}
 		if slices.Contains(s.InSync, id) {
 			info.InSyncReplicas = append(info.InSyncReplicas, r)

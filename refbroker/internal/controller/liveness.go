@@ -73,7 +73,10 @@ func (l *liveness) recordHeartbeat(h *protocol.BrokerHeartbeatRequestHeader, con
 		other = &lastHeartbeat{conn: p.conn, last: p.last, candidate: p.candidate, timeout: p.timeout}
 	}
 	*p = lastHeartbeat{
-		conn: conn, last: time.Now(), timeout: protocol.Millis(h.TimeoutMillis), other: other,
+		conn:      conn,
+		last:      time.Now(),
+		timeout:   protocol.Millis(h.TimeoutMillis),
+		other:     other,
 		candidate: candidate{h.BrokerID, h.Epoch, h.MaxOffset, h.ElectionPriority},
 	}
 	return appeared

@@ -91,8 +91,10 @@ func (s *syncStateInfo) setInSync(ids []int64) {
 
 func (s *syncStateInfo) masterInfo() protocol.MasterInfo {
 	return protocol.MasterInfo{
-		MasterBrokerID: s.Master, MasterAddress: s.Replicas[s.Master].Addr,
-		MasterEpoch: s.MasterEpoch, SyncStateSetEpoch: s.SetEpoch,
+		MasterBrokerID:    s.Master,
+		MasterAddress:     s.Replicas[s.Master].Addr,
+		MasterEpoch:       s.MasterEpoch,
+		SyncStateSetEpoch: s.SetEpoch,
 	}
 }
 

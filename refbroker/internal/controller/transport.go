@@ -81,8 +81,16 @@ type raftStream struct {
 
 func newRaftStream(network vnet.Network, g *group, gate *auth.NodeGate, token string, log *slog.Logger, hasLog func() bool) *raftStream {
 	s := &raftStream{
-		network: network, gate: gate, token: token, log: log, hasLog: hasLog, probeTimeout: probeTimeout,
-		accepted: make(chan net.Conn), stop: make(chan struct{}), conns: map[net.Conn]struct{}{}, warned: map[string]bool{},
+		network:      network,
+		gate:         gate,
+		token:        token,
+		log:          log,
+		hasLog:       hasLog,
+		probeTimeout: probeTimeout,
+		accepted:     make(chan net.Conn),
+		stop:         make(chan struct{}),
+		conns:        map[net.Conn]struct{}{},
+		warned:       map[string]bool{},
 	}
 	s.group.Store(g)
 	return s

@@ -183,8 +183,10 @@ func serve(l net.Listener, metrics prometheus.Gatherer, log *slog.Logger) *Expor
 	served := make(chan error, 1)
 	options := promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: maxScrapes}
 	server := &http.Server{
-		Handler:     promhttp.HandlerFor(metrics, options), // any path, as in Java
-		ReadTimeout: 5 * time.Second, WriteTimeout: 30 * time.Second, MaxHeaderBytes: 8 << 10,
+		Handler:        promhttp.HandlerFor(metrics, options), // any path, as in Java
+		ReadTimeout:    5 * time.Second,
+		WriteTimeout:   30 * time.Second,
+		MaxHeaderBytes: 8 << 10,
 	}
 	go func() { served <- server.Serve(netutil.LimitListener(l, maxConns)) }()
 	log.Info("serving metrics", "url", "http://"+addr+"/metrics")

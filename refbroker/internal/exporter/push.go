@@ -272,7 +272,10 @@ func otlpNameAndUnit(metric string) (string, string) {
 func (s series) number() *otlp.NumberDataPoint {
 	value := s.now.GetGauge().GetValue() + s.now.GetCounter().GetValue() - s.sent.GetCounter().GetValue()
 	return &otlp.NumberDataPoint{
-		Attributes: attributes(s.now), StartTimeUnixNano: s.from, TimeUnixNano: s.to, Value: &otlp.NumberDataPoint_AsInt{AsInt: int64(value)},
+		Attributes:        attributes(s.now),
+		StartTimeUnixNano: s.from,
+		TimeUnixNano:      s.to,
+		Value:             &otlp.NumberDataPoint_AsInt{AsInt: int64(value)},
 	}
 }
 
@@ -282,8 +285,11 @@ func (s series) histogram() *otlp.HistogramDataPoint {
 	sent := s.sent.GetHistogram()
 	sum := now.GetSampleSum() - sent.GetSampleSum()
 	h := &otlp.HistogramDataPoint{
-		Attributes: attributes(s.now), StartTimeUnixNano: s.from, TimeUnixNano: s.to,
-		Count: now.GetSampleCount() - sent.GetSampleCount(), Sum: &sum,
+		Attributes:        attributes(s.now),
+		StartTimeUnixNano: s.from,
+		TimeUnixNano:      s.to,
+		Count:             now.GetSampleCount() - sent.GetSampleCount(),
+		Sum:               &sum,
 	}
 	var lower uint64
 	for i, b := range now.Bucket {

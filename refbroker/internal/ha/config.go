@@ -43,9 +43,16 @@ type Config struct {
 // DefaultConfig returns Java's defaults, except for the size of frames.
 func DefaultConfig() Config {
 	return Config{
-		HaSendHeartbeatInterval: 5000, HaReportAtOnce: true, HaHousekeepingInterval: 20_000, HaTransferBatchSize: 512 << 10,
-		HaMaxGapNotInSync: 256 << 20, HaMaxTimeSlaveNotCatchup: 15_000, CheckSyncStateSetPeriod: 5000,
-		SlaveTimeout: 3000, InSyncReplicas: 1, MinInSyncReplicas: 1,
+		HaSendHeartbeatInterval:   5000,
+		HaReportAtOnce:            true,
+		HaHousekeepingInterval:    20_000,
+		HaTransferBatchSize:       512 << 10,
+		HaMaxGapNotInSync:         256 << 20,
+		HaMaxTimeSlaveNotCatchup:  15_000,
+		CheckSyncStateSetPeriod:   5000,
+		SlaveTimeout:              3000,
+		InSyncReplicas:            1,
+		MinInSyncReplicas:         1,
 		MaxHaTransferByteInSecond: 100 << 20,
 	}
 }

@@ -144,8 +144,14 @@ func New(cfg Config, st Log, opt Options) (*Node, error) {
 		opt.Settings = func() *Config { return &cfg }
 	}
 	n := &Node{
-		st: st, opt: opt, log: opt.Log, cfg: opt.Settings, setWake: make(chan struct{}, 1),
-		conns: map[*link]struct{}{}, seenSlaves: map[int64]bool{}, endAfterCrash: math.MaxInt64,
+		st:            st,
+		opt:           opt,
+		log:           opt.Log,
+		cfg:           opt.Settings,
+		setWake:       make(chan struct{}, 1),
+		conns:         map[*link]struct{}{},
+		seenSlaves:    map[int64]bool{},
+		endAfterCrash: math.MaxInt64,
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.acks.n = n

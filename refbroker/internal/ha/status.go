@@ -43,8 +43,12 @@ func (n *Node) Status() Status {
 	end := n.st.MaxPhysical()
 	if f := n.currentFollower(); f != nil {
 		s.Client = ClientStatus{
-			Master: f.master(), BytesPerSecond: f.received.perSecond(now), End: end,
-			LastRead: f.lastRead.Load(), LastWrite: f.lastWrite.Load(), Activated: f.active.Load(),
+			Master:         f.master(),
+			BytesPerSecond: f.received.perSecond(now),
+			End:            end,
+			LastRead:       f.lastRead.Load(),
+			LastWrite:      f.lastWrite.Load(),
+			Activated:      f.active.Load(),
 		}
 	}
 	if !s.Master {
@@ -53,8 +57,12 @@ func (n *Node) Status() Status {
 	s.End, s.InSync = end, n.countInSync()
 	for _, l := range *n.links.Load() {
 		s.Connections = append(s.Connections, SlaveStatus{
-			Addr: l.addr, Ack: l.ack.Load(), Behind: end - l.ack.Load(), InSync: n.isInSync(l, end),
-			BytesPerSecond: l.sent.perSecond(now), Sent: l.next.Load(),
+			Addr:           l.addr,
+			Ack:            l.ack.Load(),
+			Behind:         end - l.ack.Load(),
+			InSync:         n.isInSync(l, end),
+			BytesPerSecond: l.sent.perSecond(now),
+			Sent:           l.next.Load(),
 		})
 	}
 	return s

@@ -88,10 +88,23 @@ type recordLine struct {
 
 func newRecordLine(r *Record, body bool) recordLine {
 	l := recordLine{
-		At: r.At, Size: r.StoreSize, Version: r.Version, Topic: r.Topic, Queue: r.QueueID, Offset: r.QueueOffset,
-		SysFlag: r.SysFlag, Flag: r.Flag, BornTime: r.BornTimestamp, BornHost: r.BornHost.String(), StoreTime: r.StoreTimestamp,
-		StoreHost: r.StoreHost.String(), ReconsumeTimes: r.ReconsumeTimes, Prepared: r.PreparedTransactionOffset,
-		BodyCRC: r.BodyCRC, BodySize: len(r.Body), Properties: map[string]string{},
+		At:             r.At,
+		Size:           r.StoreSize,
+		Version:        r.Version,
+		Topic:          r.Topic,
+		Queue:          r.QueueID,
+		Offset:         r.QueueOffset,
+		SysFlag:        r.SysFlag,
+		Flag:           r.Flag,
+		BornTime:       r.BornTimestamp,
+		BornHost:       r.BornHost.String(),
+		StoreTime:      r.StoreTimestamp,
+		StoreHost:      r.StoreHost.String(),
+		ReconsumeTimes: r.ReconsumeTimes,
+		Prepared:       r.PreparedTransactionOffset,
+		BodyCRC:        r.BodyCRC,
+		BodySize:       len(r.Body),
+		Properties:     map[string]string{},
 	}
 	protocol.EachProperty(r.Properties, func(name, value string) bool {
 		l.Properties[name] = value

@@ -56,8 +56,13 @@ func (f *Directory) Timers(fn func(Timer) error) (end int64, err error) {
 
 func timerAt(b []byte, at int64) (Timer, bool) {
 	t := Timer{
-		At: at, Prev: int64(be.Uint64(b[4:])), Magic: int32(be.Uint32(b[12:])), Written: int64(be.Uint64(b[16:])),
-		Phys: int64(be.Uint64(b[28:])), Size: int32(be.Uint32(b[36:])), HashCode: int32(be.Uint32(b[40:])),
+		At:       at,
+		Prev:     int64(be.Uint64(b[4:])),
+		Magic:    int32(be.Uint32(b[12:])),
+		Written:  int64(be.Uint64(b[16:])),
+		Phys:     int64(be.Uint64(b[28:])),
+		Size:     int32(be.Uint32(b[36:])),
+		HashCode: int32(be.Uint32(b[40:])),
 	}
 	t.Deliver = t.Written + int64(int32(be.Uint32(b[24:])))
 	return t, be.Uint32(b) == timerUnit && t.Magic|timerMagic == timerMagic && t.Magic != 0

@@ -92,9 +92,16 @@ func escapeNonASCII(json []byte) []byte {
 
 func (n *NameServer) registerBroker(r *remoting.Request, h *protocol.RegisterBrokerRequestHeader) *protocol.Command {
 	reg := registration{
-		key: brokerKey{h.ClusterName, h.BrokerAddr}, name: h.BrokerName, id: h.BrokerID, haAddr: h.HAServerAddr, zone: h.ZoneName,
-		timeout: protocol.Millis(h.HeartbeatTimeoutMillis.Value), isV5: h.EnableActingMaster.Set, acting: h.EnableActingMaster.Value,
-		conn: r.Conn, deleteMissingTopics: n.config.Get().DeleteTopicWithBroker,
+		key:                 brokerKey{h.ClusterName, h.BrokerAddr},
+		name:                h.BrokerName,
+		id:                  h.BrokerID,
+		haAddr:              h.HAServerAddr,
+		zone:                h.ZoneName,
+		timeout:             protocol.Millis(h.HeartbeatTimeoutMillis.Value),
+		isV5:                h.EnableActingMaster.Set,
+		acting:              h.EnableActingMaster.Value,
+		conn:                r.Conn,
+		deleteMissingTopics: n.config.Get().DeleteTopicWithBroker,
 	}
 	if max(len(reg.key.cluster), len(reg.key.addr), len(reg.name), len(reg.haAddr), len(reg.zone)) > maxNameBytes {
 		return systemError(errLongName)

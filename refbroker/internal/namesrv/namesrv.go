@@ -279,17 +279,28 @@ var DynamicKeys = []string{
 func DefaultConfig() Config {
 	home := filepath.Join(conf.Home(), "namesrv")
 	return Config{
-		RocketmqHome:    conf.RocketMQHome(),
-		KVConfigPath:    filepath.Join(home, "kvConfig.json"),
-		ConfigStorePath: filepath.Join(home, "namesrv.properties"),
-		ConfigBlackList: "configBlackList;configStorePath;kvConfigPath",
-		BindAddress:     "0.0.0.0", ListenPort: 9876, MaxIdle: 120,
-		ProductEnvName: "center", AddressServerDomain: "jmenv.tbsite.net", AddressServerSubGroup: "nsaddr",
-		ReturnOrderConfig: true, EnableAllTopicList: true, EnableTopicList: true, WaitSecondsForService: 45,
-		ScanInterval: 5000, UnregisterQueueCapacity: 3000,
-		Memory:        budget.DefaultSettings(),
-		TLSSettings:   remoting.DefaultTLSSettings(),
-		ClientThreads: 8, ClientQueueCapacity: 50_000, DefaultThreads: 16, DefaultQueueCapacity: 10_000,
+		RocketmqHome:            conf.RocketMQHome(),
+		KVConfigPath:            filepath.Join(home, "kvConfig.json"),
+		ConfigStorePath:         filepath.Join(home, "namesrv.properties"),
+		ConfigBlackList:         "configBlackList;configStorePath;kvConfigPath",
+		BindAddress:             "0.0.0.0",
+		ListenPort:              9876,
+		MaxIdle:                 120,
+		ProductEnvName:          "center",
+		AddressServerDomain:     "jmenv.tbsite.net",
+		AddressServerSubGroup:   "nsaddr",
+		ReturnOrderConfig:       true,
+		EnableAllTopicList:      true,
+		EnableTopicList:         true,
+		WaitSecondsForService:   45,
+		ScanInterval:            5000,
+		UnregisterQueueCapacity: 3000,
+		Memory:                  budget.DefaultSettings(),
+		TLSSettings:             remoting.DefaultTLSSettings(),
+		ClientThreads:           8,
+		ClientQueueCapacity:     50_000,
+		DefaultThreads:          16,
+		DefaultQueueCapacity:    10_000,
 	}
 }
 
@@ -307,9 +318,11 @@ const remoteEnvTimeout = 3 * time.Second
 
 func newRemoteEnv(cfg Config, log *slog.Logger, clientTLS *tls.Config) *remoteEnv {
 	return &remoteEnv{
-		log: log, network: cfg.Hooks.Network,
-		domain: cfg.AddressServerDomain, environment: cfg.AddressServerSubGroup + "-" + cfg.ProductEnvName + "?nofix=1",
-		client: remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, Timeout: remoteEnvTimeout, TLS: clientTLS}),
+		log:         log,
+		network:     cfg.Hooks.Network,
+		domain:      cfg.AddressServerDomain,
+		environment: cfg.AddressServerSubGroup + "-" + cfg.ProductEnvName + "?nofix=1",
+		client:      remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, Timeout: remoteEnvTimeout, TLS: clientTLS}),
 	}
 }
 

@@ -386,8 +386,11 @@ func (t *routeTable) applyTopics(r *registration, g *protocol.BrokerData, first,
 			perm &^= protocol.PermWrite
 		}
 		t.setQueues(c.TopicName, protocol.QueueData{
-			BrokerName: r.name, ReadQueueNums: c.ReadQueueNums, WriteQueueNums: c.WriteQueueNums,
-			Perm: perm, TopicSysFlag: c.TopicSysFlag,
+			BrokerName:     r.name,
+			ReadQueueNums:  c.ReadQueueNums,
+			WriteQueueNums: c.WriteQueueNums,
+			Perm:           perm,
+			TopicSysFlag:   c.TopicSysFlag,
 		})
 	}
 	t.applyMappings(r)
@@ -582,7 +585,10 @@ func (n *NameServer) notifyMinID(c *minIDChange) {
 			continue
 		}
 		cmd := protocol.NewRequest(protocol.CodeNotifyMinBrokerIDChange, &protocol.NotifyMinBrokerIDChangeRequestHeader{
-			MinBrokerID: minimum, MinBrokerAddr: c.members[minimum], OfflineBrokerAddr: c.offline, HABrokerAddr: c.haAddr,
+			MinBrokerID:       minimum,
+			MinBrokerAddr:     c.members[minimum],
+			OfflineBrokerAddr: c.offline,
+			HABrokerAddr:      c.haAddr,
 		})
 		if err := n.client.Oneway(addr, cmd); err != nil {
 			n.log.Info("cannot notify a broker of the lowest broker id", "addr", addr, "err", err)

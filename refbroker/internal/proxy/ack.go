@@ -198,8 +198,13 @@ func (p *Proxy) toDeadLetter(ctx context.Context, h *receiptHandle, topic, group
 		return statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the receipt handle lacks the commit log offset")
 	}
 	_, err := p.invokeForHandle(ctx, h, protocol.CodeConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequestHeader{
-		Offset: h.physicalOffset, Group: group, DelayLevel: -1, OriginMsgID: id, OriginTopic: h.Topic(topic, group),
-		MaxReconsumeTimes: protocol.Some[int32](0), BrokerName: h.BrokerName,
+		Offset:            h.physicalOffset,
+		Group:             group,
+		DelayLevel:        -1,
+		OriginMsgID:       id,
+		OriginTopic:       h.Topic(topic, group),
+		MaxReconsumeTimes: protocol.Some[int32](0),
+		BrokerName:        h.BrokerName,
 	})
 	if err != nil {
 		return err

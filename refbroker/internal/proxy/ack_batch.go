@@ -32,8 +32,14 @@ func (b *ackBatch) add(entry int, h protocol.PopInfo, topic, group string) {
 		at = len(b.Acks)
 		b.pops[h] = len(b.Acks)
 		b.Acks = append(b.Acks, protocol.BatchAck{
-			ConsumerGroup: group, Topic: topic, Retry: strconv.Itoa(int(h.Retry)), StartOffset: h.StartOffset, QueueID: h.QueueID,
-			ReviveQueueID: h.ReviveQueueID, PopTime: h.PopTime, InvisibleTime: h.InvisibleTime,
+			ConsumerGroup: group,
+			Topic:         topic,
+			Retry:         strconv.Itoa(int(h.Retry)),
+			StartOffset:   h.StartOffset,
+			QueueID:       h.QueueID,
+			ReviveQueueID: h.ReviveQueueID,
+			PopTime:       h.PopTime,
+			InvisibleTime: h.InvisibleTime,
 		})
 	}
 	a := &b.Acks[at]

@@ -35,8 +35,13 @@ const maxNegativeEntries = 1000
 // newCache returns a cache. refresh and expire are in seconds.
 func newCache[V any](p *Proxy, what string, fetch func(context.Context, string) (V, error), refresh, expire int64, limit int) cache[V] {
 	return cache[V]{
-		what: what, fetch: fetch, isNotFound: isNotFound, spawn: p.spawn,
-		refresh: seconds(refresh), expire: seconds(expire), maxEntries: limit,
+		what:       what,
+		fetch:      fetch,
+		isNotFound: isNotFound,
+		spawn:      p.spawn,
+		refresh:    seconds(refresh),
+		expire:     seconds(expire),
+		maxEntries: limit,
 	}
 }
 

@@ -315,7 +315,9 @@ func (s *session) connections(ctx context.Context, r *remoting.Request) {
 // consumerConnections describes a consumer group and those of its members that are clients of the proxy.
 func (c *clients) consumerConnections(group string) protocol.ConsumerConnection {
 	body := protocol.ConsumerConnection{
-		SubscriptionTable: map[string]protocol.SubscriptionData{}, MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
+		SubscriptionTable: map[string]protocol.SubscriptionData{},
+		MessageModel:      "CLUSTERING",
+		ConsumeFromWhere:  "CONSUME_FROM_LAST_OFFSET",
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

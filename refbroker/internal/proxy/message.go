@@ -33,14 +33,16 @@ func toMessage(m *protocol.Message, topic, handle string) *v2.Message {
 	attempt := protocol.Increment(m.ReconsumeTimes)
 	offset := m.QueueOffset
 	system := &v2.SystemProperties{
-		BodyDigest:     &v2.Digest{Type: v2.DigestType_MD5, Checksum: fmt.Sprintf("%X", md5.Sum(m.Body))}, // detects corruption, not tampering
-		BodyEncoding:   encoding,
-		MessageType:    messageTypes[typeOf(m.Properties)],
-		BornTimestamp:  timestamppb.New(time.UnixMilli(m.BornTimestamp)),
-		BornHost:       hostOf(m.BornHost),
-		StoreTimestamp: timestamppb.New(time.UnixMilli(m.StoreTimestamp)),
-		StoreHost:      m.StoreHost.String(),
-		QueueId:        m.QueueID, QueueOffset: &offset, DeliveryAttempt: &attempt,
+		BodyDigest:      &v2.Digest{Type: v2.DigestType_MD5, Checksum: fmt.Sprintf("%X", md5.Sum(m.Body))}, // detects corruption, not tampering
+		BodyEncoding:    encoding,
+		MessageType:     messageTypes[typeOf(m.Properties)],
+		BornTimestamp:   timestamppb.New(time.UnixMilli(m.BornTimestamp)),
+		BornHost:        hostOf(m.BornHost),
+		StoreTimestamp:  timestamppb.New(time.UnixMilli(m.StoreTimestamp)),
+		StoreHost:       m.StoreHost.String(),
+		QueueId:         m.QueueID,
+		QueueOffset:     &offset,
+		DeliveryAttempt: &attempt,
 	}
 	if handle != "" {
 		system.ReceiptHandle = &handle

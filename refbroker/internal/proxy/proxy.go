@@ -100,11 +100,17 @@ func New(cfg Config, broker string, log *slog.Logger) (*Proxy, error) {
 		cfg.ResolveLocal = func(string) string { return "" }
 	}
 	p := &Proxy{
-		config: cfg, log: log, budget: cfg.Memory.New(), ended: make(chan struct{}),
-		requestTimeout: cmp.Or(cfg.RequestTimeout, requestTimeout), relayTimeout: cmp.Or(cfg.RequestTimeout, relayTimeout),
-		popDrainTimeout: popDrainTimeout, isolationPeriod: isolationPeriod,
-		newProducer: make(chan struct{}, 1), registered: map[string]map[string]bool{},
-		halfMessages: halfMessages{ttl: ms(cfg.TransactionDataExpire), maxPerTransaction: cfg.TransactionDataMaxNum},
+		config:          cfg,
+		log:             log,
+		budget:          cfg.Memory.New(),
+		ended:           make(chan struct{}),
+		requestTimeout:  cmp.Or(cfg.RequestTimeout, requestTimeout),
+		relayTimeout:    cmp.Or(cfg.RequestTimeout, relayTimeout),
+		popDrainTimeout: popDrainTimeout,
+		isolationPeriod: isolationPeriod,
+		newProducer:     make(chan struct{}, 1),
+		registered:      map[string]map[string]bool{},
+		halfMessages:    halfMessages{ttl: ms(cfg.TransactionDataExpire), maxPerTransaction: cfg.TransactionDataMaxNum},
 	}
 	p.running, p.stop = context.WithCancel(context.Background())
 	p.popCtx, p.stopPops = context.WithCancel(context.Background())

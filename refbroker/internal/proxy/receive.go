@@ -100,10 +100,18 @@ func (p *Proxy) newPopRequest(ctx context.Context, r *v2.ReceiveMessageRequest) 
 	if err = cmp.Or(err, checkTopicAndGroup(topic, group)); err != nil {
 		return nil, err
 	}
-	q := &popRequest{caller: c, renew: p.config.EnableProxyAutoRenew && r.GetAutoRenew(), PopMessageRequestHeader: protocol.PopMessageRequestHeader{
-		ConsumerGroup: group.GetName(), Topic: topic.GetName(), MaxMsgNums: min(max(r.GetBatchSize(), 1), maxPopMessages),
-		InitMode: protocol.PopFromMax, AttemptID: r.GetAttemptId(), PollID: rand.Int64(),
-	}}
+	q := &popRequest{
+		caller: c,
+		renew:  p.config.EnableProxyAutoRenew && r.GetAutoRenew(),
+		PopMessageRequestHeader: protocol.PopMessageRequestHeader{
+			ConsumerGroup: group.GetName(),
+			Topic:         topic.GetName(),
+			MaxMsgNums:    min(max(r.GetBatchSize(), 1), maxPopMessages),
+			InitMode:      protocol.PopFromMax,
+			AttemptID:     r.GetAttemptId(),
+			PollID:        rand.Int64(),
+		},
+	}
 	if err := cmp.Or(p.setTimes(ctx, q, r), q.setFilter(r.GetFilterExpression())); err != nil {
 		return nil, err
 	}

@@ -333,7 +333,11 @@ func appendQueues(all []*v2.MessageQueue, q *protocol.QueueData, template *v2.Me
 	for _, permission := range []v2.Permission{v2.Permission_READ, v2.Permission_WRITE, v2.Permission_READ_WRITE, v2.Permission_NONE} {
 		for range counts[permission] {
 			all = append(all, &v2.MessageQueue{
-				Topic: template.Topic, Id: id, Permission: permission, Broker: template.Broker, AcceptMessageTypes: template.AcceptMessageTypes,
+				Topic:              template.Topic,
+				Id:                 id,
+				Permission:         permission,
+				Broker:             template.Broker,
+				AcceptMessageTypes: template.AcceptMessageTypes,
 			})
 			id++
 		}

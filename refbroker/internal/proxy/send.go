@@ -151,8 +151,13 @@ func (p *Proxy) checkType(ctx context.Context, topic, kind string) error {
 func (o *sendRequest) command(to *queueTarget) *protocol.Command {
 	system := o.messages[0].GetSystemProperties()
 	h := &protocol.SendMessageRequestHeader{
-		ProducerGroup: o.topic, Topic: o.topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4, QueueID: to.queue,
-		BornTimestamp: bornAt(system), BrokerName: to.broker,
+		ProducerGroup:         o.topic,
+		Topic:                 o.topic,
+		DefaultTopic:          protocol.TopicAutoCreate,
+		DefaultTopicQueueNums: 4,
+		QueueID:               to.queue,
+		BornTimestamp:         bornAt(system),
+		BrokerName:            to.broker,
 	}
 	if isCompressed(o.messages[0]) {
 		h.SysFlag |= protocol.SysFlagCompressed
@@ -195,8 +200,11 @@ func (p *Proxy) sendResults(o *sendRequest, to *queueTarget, resp *protocol.Comm
 	}
 	for i, m := range o.messages {
 		entries[i] = &v2.SendResultEntry{
-			Status: statusOK(), MessageId: m.GetSystemProperties().GetMessageId(), Offset: h.QueueOffset + int64(i),
-			TransactionId: h.TransactionID, RecallHandle: h.RecallHandle,
+			Status:        statusOK(),
+			MessageId:     m.GetSystemProperties().GetMessageId(),
+			Offset:        h.QueueOffset + int64(i),
+			TransactionId: h.TransactionID,
+			RecallHandle:  h.RecallHandle,
 		}
 	}
 	if o.kind == typeTransaction {

@@ -216,7 +216,9 @@ func (p *Proxy) setConsumer(ctx context.Context, s *v2.Settings) error {
 
 func exponential(initial, maximum time.Duration, multiplier float32) *v2.RetryPolicy_ExponentialBackoff {
 	return &v2.RetryPolicy_ExponentialBackoff{ExponentialBackoff: &v2.ExponentialBackoff{
-		Initial: durationpb.New(initial), Max: durationpb.New(maximum), Multiplier: multiplier,
+		Initial:    durationpb.New(initial),
+		Max:        durationpb.New(maximum),
+		Multiplier: multiplier,
 	}}
 }
 

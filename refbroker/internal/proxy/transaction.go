@@ -99,9 +99,15 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 		v2.TransactionResolution_COMMIT: protocol.SysFlagCommit, v2.TransactionResolution_ROLLBACK: protocol.SysFlagRollback,
 	}
 	cmd := protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{
-		Topic: topic, ProducerGroup: topic, TranStateTableOffset: h.queueOffset, CommitLogOffset: h.logOffset,
-		CommitOrRollback: end[r.GetResolution()], FromTransactionCheck: r.GetSource() == v2.TransactionSource_SOURCE_SERVER_CHECK,
-		MsgID: r.GetMessageId(), TransactionID: r.GetTransactionId(), BrokerName: h.broker,
+		Topic:                topic,
+		ProducerGroup:        topic,
+		TranStateTableOffset: h.queueOffset,
+		CommitLogOffset:      h.logOffset,
+		CommitOrRollback:     end[r.GetResolution()],
+		FromTransactionCheck: r.GetSource() == v2.TransactionSource_SOURCE_SERVER_CHECK,
+		MsgID:                r.GetMessageId(),
+		TransactionID:        r.GetTransactionId(),
+		BrokerName:           h.broker,
 	})
 	cmd.Remark = "end transaction from proxy"
 	return p.client.Oneway(addr, cmd)

@@ -97,7 +97,11 @@ func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
 	r := newRand(s.Seed, networkStream)
 	t := s.Topology
 	c := &cluster{
-		began: time.Now(), log: log, queues: s.Mix.Queues, history: new(history.History), closing: make(chan struct{}),
+		began:    time.Now(),
+		log:      log,
+		queues:   s.Mix.Queues,
+		history:  new(history.History),
+		closing:  make(chan struct{}),
 		network:  vnettest.New(r.Uint64(), pick(r, 100*time.Microsecond, time.Millisecond, 5*time.Millisecond)),
 		triggers: map[Trigger]*event{Failover: newEvent(), Start: newEvent()},
 	}
@@ -135,13 +139,17 @@ func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
 	}
 	c.client = remoting.NewClient(remoting.ClientOptions{Network: c.network.Attach(operatorIP), Log: slog.New(slog.DiscardHandler)})
 	c.history.Config = history.Config{
-		Replication: t.Replication, SyncFlush: cfg.FlushDiskType == store.SyncFlush, AllAck: cfg.AllAckInSyncStateSet,
-		InSyncReplicas: cfg.InSyncReplicas, MinInSyncReplicas: cfg.MinInSyncReplicas, UncleanElection: t.UncleanElection,
-		TransientPool:  cfg.TransientStorePoolEnable && !cfg.EnableControllerMode,
-		TimerPrecision: protocol.Millis(cfg.TimerPrecisionMs),
-		FlushInterval:  protocol.Millis(cfg.FlushCommitLogThoroughInterval + cfg.FlushIntervalCommitLog + cfg.CommitIntervalCommitLog),
-		CatchUpTime:    protocol.Millis(cfg.HaHousekeepingInterval) + 5*time.Second, // a slave reconnects within 5 s
-		OffsetInterval: protocol.Millis(2*cfg.FlushConsumerOffsetInterval + cfg.SlaveSyncInterval),
+		Replication:       t.Replication,
+		SyncFlush:         cfg.FlushDiskType == store.SyncFlush,
+		AllAck:            cfg.AllAckInSyncStateSet,
+		InSyncReplicas:    cfg.InSyncReplicas,
+		MinInSyncReplicas: cfg.MinInSyncReplicas,
+		UncleanElection:   t.UncleanElection,
+		TransientPool:     cfg.TransientStorePoolEnable && !cfg.EnableControllerMode,
+		TimerPrecision:    protocol.Millis(cfg.TimerPrecisionMs),
+		FlushInterval:     protocol.Millis(cfg.FlushCommitLogThoroughInterval + cfg.FlushIntervalCommitLog + cfg.CommitIntervalCommitLog),
+		CatchUpTime:       protocol.Millis(cfg.HaHousekeepingInterval) + 5*time.Second, // a slave reconnects within 5 s
+		OffsetInterval:    protocol.Millis(2*cfg.FlushConsumerOffsetInterval + cfg.SlaveSyncInterval),
 	}
 	for _, n := range c.servers() {
 		c.history.Config.Nodes = append(c.history.Config.Nodes, n.Node)
@@ -238,8 +246,13 @@ func launchNameServer(env machine.Env, log *slog.Logger) (io.Closer, error) {
 
 func (c *cluster) workloadConfig(s *Scenario) workload.Config {
 	cfg := workload.Config{
-		Seed: s.Seed, Mix: s.Mix, NameServers: c.addrs(NameServer), Operator: c.network.Attach(operatorIP),
-		History: c.history, Origin: c.began, Log: slog.New(slog.DiscardHandler),
+		Seed:        s.Seed,
+		Mix:         s.Mix,
+		NameServers: c.addrs(NameServer),
+		Operator:    c.network.Attach(operatorIP),
+		History:     c.history,
+		Origin:      c.began,
+		Log:         slog.New(slog.DiscardHandler),
 	}
 	for _, n := range c.ofKind(Client) {
 		cfg.Hosts = append(cfg.Hosts, workload.Host{Name: n.Name, Network: c.network.Attach(n.ip)})

@@ -430,7 +430,10 @@ func (in *injection) electMaster() {
 		if r.BrokerAddress == n.Addr {
 			defer in.begin(history.Fault{Kind: in.Kind}, in.targets)()
 			_, _, _ = leader.ElectMaster(context.Background(), &protocol.ElectMasterRequestHeader{
-				ClusterName: clusterName, BrokerName: n.Broker, BrokerID: r.BrokerID, Designate: true,
+				ClusterName: clusterName,
+				BrokerName:  n.Broker,
+				BrokerID:    r.BrokerID,
+				Designate:   true,
 			})
 			return
 		}

@@ -87,7 +87,11 @@ func (c *cluster) recordSyncState(a controller.Applied) {
 		c.fire(Failover, c.nodeAt(a.Master))
 	}
 	c.applied, c.history.SyncStates = a.Index, append(c.history.SyncStates, history.SyncState{
-		At: c.now(), Broker: a.Broker, Master: a.Master, MasterEpoch: a.MasterEpoch, InSync: a.InSync,
+		At:          c.now(),
+		Broker:      a.Broker,
+		Master:      a.Master,
+		MasterEpoch: a.MasterEpoch,
+		InSync:      a.InSync,
 	})
 }
 

@@ -194,8 +194,11 @@ func (c *cluster) recreateTopic(n *node) {
 // updateTopic does what `mqadmin updateTopic` does. The request may fail.
 func (c *cluster) updateTopic(at admin.Client, topic string) {
 	_ = at.CreateTopic(context.Background(), &protocol.CreateTopicRequestHeader{
-		Topic: topic, ReadQueueNums: int32(c.queues), WriteQueueNums: int32(c.queues),
-		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag,
+		Topic:           topic,
+		ReadQueueNums:   int32(c.queues),
+		WriteQueueNums:  int32(c.queues),
+		Perm:            protocol.PermRead | protocol.PermWrite,
+		TopicFilterType: protocol.SingleTag,
 	})
 }
 
@@ -214,7 +217,9 @@ func (c *cluster) electUnclean(leader admin.Client, n *node) {
 	}
 	if allow(true) == nil { // the caller tries again if a fault makes a request fail
 		_, _, _ = leader.ElectMaster(ctx, &protocol.ElectMasterRequestHeader{
-			ClusterName: clusterName, BrokerName: n.Broker, BrokerID: protocol.AnyBroker,
+			ClusterName: clusterName,
+			BrokerName:  n.Broker,
+			BrokerID:    protocol.AnyBroker,
 		})
 	}
 	for allow(c.history.Config.UncleanElection) != nil {

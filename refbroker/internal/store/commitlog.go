@@ -75,8 +75,15 @@ func isEndOfFile(b []byte) bool {
 
 func newCommitLog(cfg *Config, fsys vfs.FS, logger *slog.Logger) *commitLog {
 	l := &commitLog{
-		fs: fsys, logger: logger, paths: newLogPaths(cfg), fileSize: cfg.MappedFileSizeCommitLog, trustsForeignCRC: cfg.ForceVerifyPropCRC,
-		onStage: func(*queue, int64, bool) bool { return false }, onWrite: func() {}, clock: time.Now, maxFree: maxFreeBatches,
+		fs:               fsys,
+		logger:           logger,
+		paths:            newLogPaths(cfg),
+		fileSize:         cfg.MappedFileSizeCommitLog,
+		trustsForeignCRC: cfg.ForceVerifyPropCRC,
+		onStage:          func(*queue, int64, bool) bool { return false },
+		onWrite:          func() {},
+		clock:            time.Now,
+		maxFree:          maxFreeBatches,
 	}
 	l.writeDone.L = &l.mu
 	l.files.Store(&[]*segment{})

@@ -30,9 +30,11 @@ const maxFreePooledBatches = 128
 // usePool enables the pool. It must be called before Start.
 func (l *commitLog) usePool(cfg *Config) {
 	l.pool = &transientPool{
-		size: cfg.TransientStorePoolSize, fastFail: cfg.FastFailIfNoBufferInStorePool,
+		size:         cfg.TransientStorePoolSize,
+		fastFail:     cfg.FastFailIfNoBufferInStorePool,
 		maxBytes:     int64(cfg.TransientStorePoolSize) * cfg.MappedFileSizeCommitLog,
-		wakeOnAppend: cfg.WakeCommitWhenPutMessage, wakeup: task.NewSignal(),
+		wakeOnAppend: cfg.WakeCommitWhenPutMessage,
+		wakeup:       task.NewSignal(),
 	}
 	l.maxFree = maxFreePooledBatches
 }

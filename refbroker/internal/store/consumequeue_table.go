@@ -48,8 +48,14 @@ type queueTable struct {
 
 func newQueueTable(cfg *Config, fsys vfs.FS, batch func(topic string) bool) *queueTable {
 	return &queueTable{
-		fs: fsys, cfg: cfg, isBatchTopic: batch, opened: newOpenFiles(), onSyncError: func(error) {},
-		queues: map[queueKey]*queue{}, deleted: map[string]int64{}, creating: make(chan struct{}, maxFileCreators),
+		fs:           fsys,
+		cfg:          cfg,
+		isBatchTopic: batch,
+		opened:       newOpenFiles(),
+		onSyncError:  func(error) {},
+		queues:       map[queueKey]*queue{},
+		deleted:      map[string]int64{},
+		creating:     make(chan struct{}, maxFileCreators),
 	}
 }
 

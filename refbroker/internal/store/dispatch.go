@@ -358,8 +358,12 @@ func (d *dispatcher) enqueue(ctx context.Context, m *protocol.Message, q *queue,
 // makeUnit returns a record's queue unit and extension unit. ok is false if the record cannot have a unit.
 func (d *dispatcher) makeUnit(m *protocol.Message, q *queue, p *dispatchProps) (u unit, ext ExtUnit, ok bool) {
 	u = unit{
-		phys: m.PhysicalOffset, size: m.StoreSize, tags: d.tagsCode(m, p), time: m.StoreTimestamp,
-		base: m.QueueOffset, count: 1,
+		phys:  m.PhysicalOffset,
+		size:  m.StoreSize,
+		tags:  d.tagsCode(m, p),
+		time:  m.StoreTimestamp,
+		base:  m.QueueOffset,
+		count: 1,
 	}
 	if q.kind.batch {
 		p.applyInnerBatch(&u)

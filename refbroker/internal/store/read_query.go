@@ -333,10 +333,16 @@ func hasTopicAndKey(record []byte, topic, key string) bool {
 func (s *Store) Stats() Stats {
 	s.dispatcher.catchUp(s.dispatcher.deferredEnd.Load()) // deferred records must not count as lag
 	st := Stats{
-		CommitLogMin: s.log.minOffset(), CommitLogMax: s.log.writeOffset.Load(), Flushed: s.log.flushed.Load(),
-		Confirmed: s.ConfirmOffset(), Dispatched: s.dispatcher.offset.Load(), Flushes: s.flusher.count.Load(),
-		EarliestStoreTime: -1, DamagedBytes: s.damage.unrepairedBytes.Load(), RepairedBytes: s.damage.repairedBytes.Load(),
-		LostMessages: s.damage.lostMessages.Load(),
+		CommitLogMin:      s.log.minOffset(),
+		CommitLogMax:      s.log.writeOffset.Load(),
+		Flushed:           s.log.flushed.Load(),
+		Confirmed:         s.ConfirmOffset(),
+		Dispatched:        s.dispatcher.offset.Load(),
+		Flushes:           s.flusher.count.Load(),
+		EarliestStoreTime: -1,
+		DamagedBytes:      s.damage.unrepairedBytes.Load(),
+		RepairedBytes:     s.damage.repairedBytes.Load(),
+		LostMessages:      s.damage.lostMessages.Load(),
 	}
 	st.DispatchBehind = max(st.Confirmed-st.Dispatched, 0)
 	if since := s.log.writeStartedAt.Load(); since != 0 {

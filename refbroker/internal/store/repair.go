@@ -373,7 +373,11 @@ func makeFiller(f *segment, lost span, of lostMessage) (b []byte, size int64) {
 		return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(size)), protocol.MagicBlank), size
 	}
 	m := protocol.Message{
-		Topic: of.topic, QueueID: of.queue, QueueOffset: of.offset, SysFlag: protocol.SysFlagRollback, PreparedTransactionOffset: fillerOffset,
+		Topic:                     of.topic,
+		QueueID:                   of.queue,
+		QueueOffset:               of.offset,
+		SysFlag:                   protocol.SysFlagRollback,
+		PreparedTransactionOffset: fillerOffset,
 	}
 	if size > 2*maxRecordsBytes && of.offset == fillerOffset {
 		size = maxRecordsBytes

@@ -110,8 +110,11 @@ func truncatedRetention(cfg *Config, p *diskPlan) time.Duration {
 func (c *cleaner) readDiskState() diskState {
 	s := c.s
 	state := diskState{
-		now: c.now(), log: s.logUsage(), queues: s.usedRatioOf(s.queues.dir(simpleQueue)),
-		manual: c.manualRunsLeft.Load() > 0, full: s.diskFull.Load() != nil,
+		now:    c.now(),
+		log:    s.logUsage(),
+		queues: s.usedRatioOf(s.queues.dir(simpleQueue)),
+		manual: c.manualRunsLeft.Load() > 0,
+		full:   s.diskFull.Load() != nil,
 	}
 	if cfg := c.s.settings(); cfg.ReplicasPerDiskPartition > 1 {
 		state.stored, state.partition = s.storedBytes(), s.partitionSize(state.log)

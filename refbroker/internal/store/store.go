@@ -181,15 +181,31 @@ func (s *Store) build(opt *Options) {
 	levels, _ := conf.DelayLevels(s.cfg.MessageDelayLevel)
 	if s.cfg.MessageIndexEnable {
 		s.index = index.New(s.log, index.Options{
-			FS: s.fs, Logger: s.logger, Dir: s.path("index"), Slots: s.cfg.MaxHashSlotNum, Entries: s.cfg.MaxIndexNum,
-			ClockSlack: ClockSlack, OnSyncError: s.fail, Progress: s.progress.set,
+			FS:          s.fs,
+			Logger:      s.logger,
+			Dir:         s.path("index"),
+			Slots:       s.cfg.MaxHashSlotNum,
+			Entries:     s.cfg.MaxIndexNum,
+			ClockSlack:  ClockSlack,
+			OnSyncError: s.fail,
+			Progress:    s.progress.set,
 		})
 	}
 	s.dispatcher = &dispatcher{
-		mu:  newRoundLock(),
-		log: s.log, queues: s.queues, index: s.index, levels: levels, logger: s.logger,
-		onArrival: opt.OnArrival, isAwaited: opt.IsAwaited, multi: s.cfg.EnableMultiDispatch, lmq: s.cfg.EnableLmq,
-		limit: s.dispatchLimit, damage: &s.damage, onLost: s.reportLost, retryDelay: time.Second,
+		mu:               newRoundLock(),
+		log:              s.log,
+		queues:           s.queues,
+		index:            s.index,
+		levels:           levels,
+		logger:           s.logger,
+		onArrival:        opt.OnArrival,
+		isAwaited:        opt.IsAwaited,
+		multi:            s.cfg.EnableMultiDispatch,
+		lmq:              s.cfg.EnableLmq,
+		limit:            s.dispatchLimit,
+		damage:           &s.damage,
+		onLost:           s.reportLost,
+		retryDelay:       time.Second,
 		dispatchSchedule: dispatchSchedule{wakeup: task.NewSignal()},
 	}
 	if s.cfg.EnableCalcFilterBitMap {
@@ -199,8 +215,11 @@ func (s *Store) build(opt *Options) {
 	s.log.onStage = s.dispatcher.schedule
 	s.log.onWrite = s.notifyGrowth
 	s.flusher = &flusher{
-		waiters:  Waiters{TimeoutStatus: FlushDiskTimeout},
-		settings: s.settings, log: s.log, wakeup: task.NewSignal(), flushNow: make(chan struct{}, 1),
+		waiters:   Waiters{TimeoutStatus: FlushDiskTimeout},
+		settings:  s.settings,
+		log:       s.log,
+		wakeup:    task.NewSignal(),
+		flushNow:  make(chan struct{}, 1),
 		hasFailed: func() bool { return s.fatalErr.Load() != nil },
 		onFlushed: s.dispatcher.wakeIfDue,
 	}

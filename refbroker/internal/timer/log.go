@@ -446,8 +446,12 @@ func decodeUnit(b []byte) (unit, bool) {
 		return unit{}, false
 	}
 	u := unit{
-		prev: int64(be.Uint64(b[4:])), magic: int32(be.Uint32(b[offMagic:])), writeTime: int64(be.Uint64(b[16:])),
-		delay: int32(be.Uint32(b[24:])), phys: int64(be.Uint64(b[28:])), size: int32(be.Uint32(b[36:])),
+		prev:      int64(be.Uint64(b[4:])),
+		magic:     int32(be.Uint32(b[offMagic:])),
+		writeTime: int64(be.Uint64(b[16:])),
+		delay:     int32(be.Uint32(b[24:])),
+		phys:      int64(be.Uint64(b[28:])),
+		size:      int32(be.Uint32(b[36:])),
 		topicHash: int32(be.Uint32(b[40:])),
 	}
 	return u, u.magic|magicMask == magicMask && u.size > 0 && u.phys >= 0

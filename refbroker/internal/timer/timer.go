@@ -145,8 +145,13 @@ func Open(opt Options) (*Timer, error) {
 	}
 	set := opt.Settings()
 	t := &Timer{
-		opt: opt, log: opt.Log, precision: set.TimerPrecisionMs, window: set.TimerRollWindowSlot * set.TimerPrecisionMs,
-		wakeup: make(chan struct{}, 1), stop: make(chan struct{}), slave: opt.Slave,
+		opt:       opt,
+		log:       opt.Log,
+		precision: set.TimerPrecisionMs,
+		window:    set.TimerRollWindowSlot * set.TimerPrecisionMs,
+		wakeup:    make(chan struct{}, 1),
+		stop:      make(chan struct{}),
+		slave:     opt.Slave,
 	}
 	if err := t.open(set); err != nil {
 		t.release()
@@ -524,8 +529,13 @@ type Settings struct {
 // DefaultSettings returns Java's defaults.
 func DefaultSettings() Settings {
 	return Settings{
-		TimerWheelEnable: true, TimerPrecisionMs: 1000, TimerRollWindowSlot: 2 * 24 * 3600, TimerMaxDelaySec: 3 * 24 * 3600,
-		TimerFlushIntervalMs: 1000, TimerCongestNumEachSlot: math.MaxInt32, MappedFileSizeTimerLog: 100 << 20,
+		TimerWheelEnable:        true,
+		TimerPrecisionMs:        1000,
+		TimerRollWindowSlot:     2 * 24 * 3600,
+		TimerMaxDelaySec:        3 * 24 * 3600,
+		TimerFlushIntervalMs:    1000,
+		TimerCongestNumEachSlot: math.MaxInt32,
+		MappedFileSizeTimerLog:  100 << 20,
 	}
 }
 

@@ -147,8 +147,9 @@ func (w *wheel) get(ms int64) (slot, bool) {
 
 func decodeSlot(b []byte) slot {
 	return slot{
-		first: int64(be.Uint64(b[8:])), last: int64(be.Uint64(b[16:])),
-		num: int32(be.Uint32(b[24:])),
+		first: int64(be.Uint64(b[8:])),
+		last:  int64(be.Uint64(b[16:])),
+		num:   int32(be.Uint32(b[24:])),
 	}
 }
 

@@ -98,8 +98,11 @@ const (
 
 func textStyle(i palette, size float64) text.Style {
 	return text.Style{
-		Color: i, Font: font.From(font.Font{Typeface: "Liberation", Variant: "Sans"}, vg.Length(size)),
-		XAlign: draw.XLeft, YAlign: draw.YTop, Handler: textHandler,
+		Color:   i,
+		Font:    font.From(font.Font{Typeface: "Liberation", Variant: "Sans"}, vg.Length(size)),
+		XAlign:  draw.XLeft,
+		YAlign:  draw.YTop,
+		Handler: textHandler,
 	}
 }
 
@@ -228,13 +231,22 @@ func (c *Chart) Legend() (all []LegendEntry) {
 	for _, s := range c.Shades {
 		_, ink := appearance(s.Style)
 		all = append(all,
-			LegendEntry{Label: s.Label, Class: ink.class, Fixed: true, drawSample: func(area draw.Canvas, x, y, width vg.Length) {
-				s.fill(area, vg.Rectangle{Min: vg.Point{X: x, Y: y - 6}, Max: vg.Point{X: x + width, Y: y + 6}})
-			}})
+			LegendEntry{
+				Label: s.Label,
+				Class: ink.class,
+				Fixed: true,
+				drawSample: func(area draw.Canvas, x, y, width vg.Length) {
+					s.fill(area, vg.Rectangle{Min: vg.Point{X: x, Y: y - 6}, Max: vg.Point{X: x + width, Y: y + 6}})
+				},
+			})
 	}
 	if len(c.Rejected) > 0 {
-		all = append(all, LegendEntry{Label: c.Rejected[0].Label, Class: inkBad.class, Fixed: true,
-			drawSample: func(area draw.Canvas, x, y, width vg.Length) { area.StrokeLine2(rejectedLine, x, y, x+width, y) }})
+		all = append(all, LegendEntry{
+			Label:      c.Rejected[0].Label,
+			Class:      inkBad.class,
+			Fixed:      true,
+			drawSample: func(area draw.Canvas, x, y, width vg.Length) { area.StrokeLine2(rejectedLine, x, y, x+width, y) },
+		})
 	}
 	return slices.DeleteFunc(all, func(e LegendEntry) bool { return e.Label == "" })
 }
@@ -285,6 +297,11 @@ type Bar struct {
 // AddBar adds a row with a bar between two times in microseconds.
 func (c *Chart) AddBar(row string, from, to int64, style int) {
 	c.Rows = append(c.Rows, row)
-	c.Bars = append(c.Bars, Bar{row: len(c.Rows) - 1, from: float64(max(0, from)), To: float64(max(0, to)),
-		style: style, Label: locale.Micros(to - from)})
+	c.Bars = append(c.Bars, Bar{
+		row:   len(c.Rows) - 1,
+		from:  float64(max(0, from)),
+		To:    float64(max(0, to)),
+		style: style,
+		Label: locale.Micros(to - from),
+	})
 }

@@ -226,9 +226,12 @@ func inlineCharts(v *Document, charts []*chart.Chart) map[string][]inlineChart {
 func WritePage(w io.Writer, v *Document, tool results.Tool, charts []*chart.Chart) error {
 	hash := sha256.Sum256([]byte(script)) // the content security policy allows this script and no other
 	p := page{
-		Document: v, Tool: strings.TrimSpace("rmqbench " + locale.Clean(tool.Version)), Figures: inlineCharts(v, charts),
-		CSS:    StyleSheet(),
-		Script: Script(), ScriptHash: "sha256-" + base64.StdEncoding.EncodeToString(hash[:]),
+		Document:   v,
+		Tool:       strings.TrimSpace("rmqbench " + locale.Clean(tool.Version)),
+		Figures:    inlineCharts(v, charts),
+		CSS:        StyleSheet(),
+		Script:     Script(),
+		ScriptHash: "sha256-" + base64.StdEncoding.EncodeToString(hash[:]),
 	}
 	if err := Templates(v.Lang).ExecuteTemplate(w, "run", p); err != nil {
 		return i18n.Errorf("write the report: %w", err)

@@ -130,18 +130,40 @@ func (m Spec) writeTo(dir string) error {
 	if m.Slower == 0 {
 		m.Slower = 1
 	}
-	k := &specWriter{Spec: m, rnd: rand.New(rand.NewPCG(m.seed, 1)), run: &results.Run{
-		Started: Epoch, Driver: "client-go",
-		Tool: results.Tool{Version: "v0.1.0", Commit: "0123abc", Go: "go1.26.8"},
-		Workload: results.Workload{Name: m.Workload, File: m.Workload + ".yaml", SHA256: strings.Repeat("5e", 32),
-			FilesSHA256: strings.Repeat("a", 64), Seed: m.seed,
-			Set: []string{"phases.rush.rate=2000"}, Text: "name: " + m.Workload + "\nphases:\n  - name: calm\n"},
-		Profile: results.Profile{Name: m.Profile, Kind: "go", Settings: map[string]string{
-			"flushDiskType": "ASYNC_FLUSH", "brokerRole": "ASYNC_MASTER", "defaultTopicQueueNums": "8"},
-			Durability: &results.Durability{Level: "memory", Settings: map[string]string{"flushDiskType": "ASYNC_FLUSH"}}},
-		Environment: results.Environment{OS: "Some Linux 12 (linux/amd64)", Kernel: "6.1.0", CPU: "Fast CPU @ 3 GHz", Cores: 2,
-			MemoryBytes: 24 << 30, Filesystem: "ext4", Governor: "performance"},
-	}}
+	k := &specWriter{
+		Spec: m,
+		rnd:  rand.New(rand.NewPCG(m.seed, 1)),
+		run: &results.Run{
+			Started: Epoch,
+			Driver:  "client-go",
+			Tool:    results.Tool{Version: "v0.1.0", Commit: "0123abc", Go: "go1.26.8"},
+			Workload: results.Workload{
+				Name:        m.Workload,
+				File:        m.Workload + ".yaml",
+				SHA256:      strings.Repeat("5e", 32),
+				FilesSHA256: strings.Repeat("a", 64),
+				Seed:        m.seed,
+				Set:         []string{"phases.rush.rate=2000"},
+				Text:        "name: " + m.Workload + "\nphases:\n  - name: calm\n",
+			},
+			Profile: results.Profile{
+				Name: m.Profile,
+				Kind: "go",
+				Settings: map[string]string{
+					"flushDiskType": "ASYNC_FLUSH", "brokerRole": "ASYNC_MASTER", "defaultTopicQueueNums": "8"},
+				Durability: &results.Durability{Level: "memory", Settings: map[string]string{"flushDiskType": "ASYNC_FLUSH"}},
+			},
+			Environment: results.Environment{
+				OS:          "Some Linux 12 (linux/amd64)",
+				Kernel:      "6.1.0",
+				CPU:         "Fast CPU @ 3 GHz",
+				Cores:       2,
+				MemoryBytes: 24 << 30,
+				Filesystem:  "ext4",
+				Governor:    "performance",
+			},
+		},
+	}
 	w, err := results.Create(dir, k.run)
 	if err != nil {
 		return err
@@ -184,18 +206,33 @@ func (k *specWriter) operations(planned, count int64, seconds float64) []results
 	if planned == 0 {
 		return nil
 	}
-	send := results.Operation{Name: results.OpSend, Planned: planned, Count: count, Rate: float64(count) / seconds, Bytes: count * 1024, Sends: count,
-		Completed: count, CompletedBytes: count * 1024,
-		Latency: results.LatencyOf(k.sums[results.LogSend]), ServiceTime: results.LatencyOf(k.sums[results.LogSendService])}
+	send := results.Operation{
+		Name:           results.OpSend,
+		Planned:        planned,
+		Count:          count,
+		Rate:           float64(count) / seconds,
+		Bytes:          count * 1024,
+		Sends:          count,
+		Completed:      count,
+		CompletedBytes: count * 1024,
+		Latency:        results.LatencyOf(k.sums[results.LogSend]),
+		ServiceTime:    results.LatencyOf(k.sums[results.LogSendService]),
+	}
 	if d := planned - count; d > 0 {
 		send.Errors = map[string]int64{"timeout": d}
 	}
 	ops := []results.Operation{send}
 	if len(k.Groups) > 0 {
 		n := count * int64(len(k.Groups))
-		ops = append(ops, results.Operation{Name: results.OpReceive, Planned: n, Count: n, Rate: float64(n) / seconds,
-			Completed: n, CompletedBytes: n * 1024,
-			Latency: results.LatencyOf(k.sums[results.LogReceive])})
+		ops = append(ops, results.Operation{
+			Name:           results.OpReceive,
+			Planned:        n,
+			Count:          n,
+			Rate:           float64(n) / seconds,
+			Completed:      n,
+			CompletedBytes: n * 1024,
+			Latency:        results.LatencyOf(k.sums[results.LogReceive]),
+		})
 	}
 	return ops
 }
@@ -239,17 +276,28 @@ func (k *specWriter) point(at int, phase string, planned, count int64, hs map[st
 	k.lag = max(0, k.lag+planned-700)
 	factor := max(1, k.LagFactor)
 	groups := int64(len(k.Groups))
-	p := results.Point{EndMillis: int64(at+1) * 1000, SpanMillis: 1000, Phase: phase, Lag: map[string]int64{},
+	p := results.Point{
+		EndMillis:  int64(at+1) * 1000,
+		SpanMillis: 1000,
+		Phase:      phase,
+		Lag:        map[string]int64{},
 		Ops: map[string]results.OpPoint{
-			results.OpSend: {Planned: planned, Count: count, P50: hs[results.LogSend].ValueAtPercentile(50),
-				P99: hs[results.LogSend].ValueAtPercentile(99), P999: hs[results.LogSend].ValueAtPercentile(99.9), Max: hs[results.LogSend].Max()},
+			results.OpSend: {
+				Planned: planned,
+				Count:   count,
+				P50:     hs[results.LogSend].ValueAtPercentile(50),
+				P99:     hs[results.LogSend].ValueAtPercentile(99),
+				P999:    hs[results.LogSend].ValueAtPercentile(99.9),
+				Max:     hs[results.LogSend].Max(),
+			},
 			results.OpReceive: {Planned: count * groups, Count: count * groups},
 		},
 		Nodes: map[string]results.NodePoint{
 			"namesrv":   {CPU: 0.01, AnonBytes: 12 << 20},
 			"broker-a":  {CPU: (0.02 + float64(count)/10_000) * k.Slower, AnonBytes: 40<<20 + count*10240, RSSBytes: 300 << 20},
 			"generator": {CPU: 0.15 + float64(count)/2400, AnonBytes: 64 << 20},
-		}}
+		},
+	}
 	for i, g := range k.Groups {
 		p.Lag[g] = k.lag * factor / int64(i+1)
 	}
@@ -290,10 +338,30 @@ func (k *specWriter) finish(seconds int, late *hdrhistogram.Histogram) error {
 	r.Ledger = k.total
 	r.Ledger.Unknown = r.Ledger.Sent - r.Ledger.Acked
 	r.Nodes = []results.Node{
-		{Name: "namesrv", Role: "namesrv", Address: "127.0.0.1:41001", Version: "5.3.2", CPUSeconds: 0.4, RSSBytes: 20 << 20, AnonBytes: 12 << 20,
-			FileBytes: 8 << 20, PeakAnonBytes: 12 << 20, Command: "rmqbench node namesrv -c namesrv.conf"},
-		{Name: "broker-a", Role: "broker", Address: "127.0.0.1:41003", Version: "5.3.2", CPUSeconds: 21.7 * k.Slower, RSSBytes: 310 << 20,
-			AnonBytes: 61 << 20, FileBytes: 249 << 20, PeakAnonBytes: 66 << 20, Command: "rmqbench node broker -c broker.conf"},
+		{
+			Name:          "namesrv",
+			Role:          "namesrv",
+			Address:       "127.0.0.1:41001",
+			Version:       "5.3.2",
+			CPUSeconds:    0.4,
+			RSSBytes:      20 << 20,
+			AnonBytes:     12 << 20,
+			FileBytes:     8 << 20,
+			PeakAnonBytes: 12 << 20,
+			Command:       "rmqbench node namesrv -c namesrv.conf",
+		},
+		{
+			Name:          "broker-a",
+			Role:          "broker",
+			Address:       "127.0.0.1:41003",
+			Version:       "5.3.2",
+			CPUSeconds:    21.7 * k.Slower,
+			RSSBytes:      310 << 20,
+			AnonBytes:     61 << 20,
+			FileBytes:     249 << 20,
+			PeakAnonBytes: 66 << 20,
+			Command:       "rmqbench node broker -c broker.conf",
+		},
 	}
 	r.Generator = results.Generator{Lateness: results.LatencyOf(late), CPUSeconds: 18.2, RSSBytes: 80 << 20, GCPauseMillis: 4.21, MaxProcs: 1}
 	if k.Extra != nil {
@@ -380,8 +448,14 @@ func Failover() Spec {
 	m.stallAt = 24
 	m.Edit = func(r *results.Run) {
 		f := results.Fault{
-			Action: "kill", Target: "master of broker-a", AtMillis: 24_000, Node: "broker-a-1", Broker: "broker-a",
-			Role: "master", ForMillis: 10_000, Ready: 1,
+			Action:    "kill",
+			Target:    "master of broker-a",
+			AtMillis:  24_000,
+			Node:      "broker-a-1",
+			Broker:    "broker-a",
+			Role:      "master",
+			ForMillis: 10_000,
+			Ready:     1,
 			Gap: map[string]int64{
 				"detect": 201, "elect": 50, "switch": 50, "publish": 100, "connect": 1, "learn": 14_488, "acknowledge": 10,
 				"server": 402, "read": 431, "client": 14_900, "consume": 15_213,
@@ -398,7 +472,8 @@ func Failover() Spec {
 				{Name: "acknowledged", AfterMicros: 14_900_000, Source: "clients"},
 				{Name: "consumed", AfterMicros: 15_213_000, Source: "clients"},
 			},
-			MissingCount: 1, Missing: []results.Missing{{Producer: 2, Sequence: 4711, Broker: "broker-a", Queue: 3, Offset: 9_120, Consumed: true}},
+			MissingCount: 1,
+			Missing:      []results.Missing{{Producer: 2, Sequence: 4711, Broker: "broker-a", Queue: 3, Offset: 9_120, Consumed: true}},
 		}
 		r.Faults = []results.Fault{f}
 		r.Outages = []results.Outage{
@@ -420,10 +495,15 @@ func RunsWithP99(profile string, day int, p99s ...float64) (recs []*results.Reco
 			latency.Failed = 10
 		}
 		recs = append(recs, &results.Record{Run: results.Run{
-			ID: fmt.Sprint(profile, day, "-", i), Started: time.Date(2025, 1, day, 0, i, 0, 0, time.UTC),
-			Profile: results.Profile{Name: profile}, Verdict: results.Verdict{Status: results.Valid},
-			Phases: []results.Phase{{Name: "rush", EndMillis: 1000,
-				Operations: []results.Operation{{Name: results.OpSend, Planned: 200, Count: 200, Latency: latency}}}},
+			ID:      fmt.Sprint(profile, day, "-", i),
+			Started: time.Date(2025, 1, day, 0, i, 0, 0, time.UTC),
+			Profile: results.Profile{Name: profile},
+			Verdict: results.Verdict{Status: results.Valid},
+			Phases: []results.Phase{{
+				Name:       "rush",
+				EndMillis:  1000,
+				Operations: []results.Operation{{Name: results.OpSend, Planned: 200, Count: 200, Latency: latency}},
+			}},
 		}})
 	}
 	return recs

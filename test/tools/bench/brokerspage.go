@@ -31,7 +31,10 @@ type comparisonPage struct {
 var (
 	brokersPage = comparisonPage{name: "brokers", experiments: []string{"everyday", "batches"}, hasFeatures: true}
 	javaPage    = comparisonPage{
-		name: "java", systems: []string{rocketmq, refbroker}, experiments: []string{"everyday", "single", "batches", "failover"}, inReadme: true,
+		name:        "java",
+		systems:     []string{rocketmq, refbroker},
+		experiments: []string{"everyday", "single", "batches", "failover"},
+		inReadme:    true,
 	}
 )
 

@@ -223,8 +223,15 @@ func (t *target) popUntilOver(group string, r *receipts) {
 	}
 	for ; !r.isOver(); pending.Wait() {
 		request(protocol.NewRequest(protocol.CodePopMessage, &protocol.PopMessageRequestHeader{
-			ConsumerGroup: group, Topic: ordersTopic, QueueID: -1, MaxMsgNums: 32, InvisibleTime: invisibleTime.Milliseconds(),
-			InitMode: protocol.PopFromMin, ExpressionType: protocol.ExpressionTag, Expression: "*", BrokerName: t.broker.Name,
+			ConsumerGroup:  group,
+			Topic:          ordersTopic,
+			QueueID:        -1,
+			MaxMsgNums:     32,
+			InvisibleTime:  invisibleTime.Milliseconds(),
+			InitMode:       protocol.PopFromMin,
+			ExpressionType: protocol.ExpressionTag,
+			Expression:     "*",
+			BrokerName:     t.broker.Name,
 		}), acknowledge)
 	}
 }
@@ -259,7 +266,11 @@ func measureFilter(cfg driver.ConsumerConfig) measureFunc {
 func filterLoop(cfg *driver.ConsumerConfig, queue int32) requestLoop {
 	const length = popMessages / benchQueues
 	header := protocol.PullMessageRequestHeader{
-		ConsumerGroup: cfg.Group, Topic: ordersTopic, QueueID: queue, MaxMsgNums: 32, ExpressionType: protocol.ExpressionTag,
+		ConsumerGroup:  cfg.Group,
+		Topic:          ordersTopic,
+		QueueID:        queue,
+		MaxMsgNums:     32,
+		ExpressionType: protocol.ExpressionTag,
 	}
 	if cfg.SQL != "" {
 		header.ExpressionType = protocol.ExpressionSQL92

@@ -16,18 +16,28 @@ import (
 // connections it would need more file descriptors than many systems allow.
 var (
 	clientsStage = stage{
-		name: "clients", long: true, discards: true, prepare: startBroker,
+		name:     "clients",
+		long:     true,
+		discards: true,
+		prepare:  startBroker,
 		rows: append(
 			curveRows(&curve{name: "size", axis: "body size in bytes"}, sizePoint, 64, 4<<10, 128<<10, 4<<20),
 			curveRows(&curve{name: "connections", axis: "connections", maxGrowth: 2}, connectionsPoint, 1, 100, 1000, 10_000)...),
 	}
 	groupsStage = stage{
-		name: "groups", follows: "clients", long: true, prepare: prepareGroups,
-		rows: curveRows(&curve{name: "groups", axis: "consumer groups", maxGrowth: 2}, groupsPoint, 1, 10, 100, maxGroups),
+		name:    "groups",
+		follows: "clients",
+		long:    true,
+		prepare: prepareGroups,
+		rows:    curveRows(&curve{name: "groups", axis: "consumer groups", maxGrowth: 2}, groupsPoint, 1, 10, 100, maxGroups),
 	}
 	topicsStage = stage{
-		name: "topics", follows: "groups", long: true, discards: true, prepare: startBroker,
-		rows: curveRows(&curve{name: "topics", axis: "topics", maxGrowth: 2}, topicsPoint, 1, 100, 1000, 10_000),
+		name:     "topics",
+		follows:  "groups",
+		long:     true,
+		discards: true,
+		prepare:  startBroker,
+		rows:     curveRows(&curve{name: "topics", axis: "topics", maxGrowth: 2}, topicsPoint, 1, 100, 1000, 10_000),
 	}
 )
 
@@ -78,7 +88,10 @@ func connectionsPoint(conns int) row {
 // would take a large part of a core.
 func rotatingSends(conns int) requestLoop {
 	header := protocol.TemplateSend{SendTemplate: protocol.NewSendTemplate(protocol.SendMessageRequestHeader{
-		ProducerGroup: "bench", Topic: benchTopic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: benchQueues,
+		ProducerGroup:         "bench",
+		Topic:                 benchTopic,
+		DefaultTopic:          protocol.TopicAutoCreate,
+		DefaultTopicQueueNums: benchQueues,
 	})}
 	cmd := protocol.Command{Code: protocol.CodeSendMessageV2, Header: &header, Body: make([]byte, 1024)}
 	var key, properties []byte
@@ -88,7 +101,8 @@ func rotatingSends(conns int) requestLoop {
 		// measurement has only a few sends for each of 10,000 connections.
 		register: func(ctx context.Context, broker admin.Client) error {
 			_, err := broker.Do(ctx, protocol.NewRequest(protocol.CodeHeartBeat, nil).WithJSON(&protocol.HeartbeatData{
-				ClientID: protocol.NewUniqKey(), ProducerDataSet: []protocol.ProducerData{{GroupName: "bench"}},
+				ClientID:        protocol.NewUniqKey(),
+				ProducerDataSet: []protocol.ProducerData{{GroupName: "bench"}},
 				ConsumerDataSet: []protocol.ConsumerData{},
 			}))
 			if err == nil {
@@ -142,8 +156,11 @@ func prepareGroups(ctx context.Context, t *target) error {
 // the cost of a send would be shared by all groups, and hide any growth. So no pull has to wait for a message.
 func groupsPoint(groups int) row {
 	p := pulls{topic: groupsTopic, size: backlogSize, to: groupsMessages / benchQueues, repeat: true, groups: groupNames(groups)}
-	return row{title: "pull of one message with a commit, groups: " + locale.Whole(float64(groups)), unit: perSecond,
+	return row{
+		title: "pull of one message with a commit, groups: " + locale.Whole(float64(groups)),
+		unit:  perSecond,
 		measure: func(ctx context.Context, t *target, _ int) (sample, error) {
 			return t.measureLoops(ctx, benchQueues, p.loop, t.bench.duration)
-		}}
+		},
+	}
 }

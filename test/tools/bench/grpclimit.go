@@ -47,7 +47,10 @@ func (*grpcLimit) QueryRoute(_ context.Context, r *v2.QueryRouteRequest) (*v2.Qu
 	route := &v2.QueryRouteResponse{Status: grpcOK}
 	for id := range int32(benchQueues) {
 		route.MessageQueues = append(route.MessageQueues, &v2.MessageQueue{
-			Topic: r.Topic, Id: id, Permission: v2.Permission_READ_WRITE, Broker: &v2.Broker{Name: "limit", Endpoints: r.Endpoints},
+			Topic:              r.Topic,
+			Id:                 id,
+			Permission:         v2.Permission_READ_WRITE,
+			Broker:             &v2.Broker{Name: "limit", Endpoints: r.Endpoints},
 			AcceptMessageTypes: []v2.MessageType{v2.MessageType_NORMAL},
 		})
 	}
@@ -82,9 +85,14 @@ func (*grpcLimit) SendMessage(_ context.Context, r *v2.SendMessageRequest) (*v2.
 
 // limitProperties have about the size of those that a proxy delivers.
 var limitProperties = &v2.SystemProperties{
-	MessageId: "7F00000100002A9F0000000000000000", ReceiptHandle: proto.String("12345 1790000000000 21600000 3 0 broker-a 5 12345 123456789"),
-	BodyDigest: &v2.Digest{Type: v2.DigestType_MD5, Checksum: "0F343B0931126A20F133D67C2B018A3B"}, Tag: proto.String("small"),
-	BornTimestamp: timestamppb.Now(), BornHost: "127.0.0.1", StoreTimestamp: timestamppb.Now(), StoreHost: "127.0.0.1:10911",
+	MessageId:      "7F00000100002A9F0000000000000000",
+	ReceiptHandle:  proto.String("12345 1790000000000 21600000 3 0 broker-a 5 12345 123456789"),
+	BodyDigest:     &v2.Digest{Type: v2.DigestType_MD5, Checksum: "0F343B0931126A20F133D67C2B018A3B"},
+	Tag:            proto.String("small"),
+	BornTimestamp:  timestamppb.Now(),
+	BornHost:       "127.0.0.1",
+	StoreTimestamp: timestamppb.Now(),
+	StoreHost:      "127.0.0.1:10911",
 }
 
 func (l *grpcLimit) ReceiveMessage(r *v2.ReceiveMessageRequest, s v2.MessagingService_ReceiveMessageServer) error {

@@ -12,15 +12,26 @@ import (
 // heapStage compares the memory that the brokers need. A JVM's RSS would only show the heap that it was given. The heap
 // alone understates what Java needs, so the note has its RSS too.
 var heapStage = stage{
-	name: "heap", long: true, oneJava: true, serial: true, discards: true, rounds: 1,
-	rows: []row{{name: "heap", title: "memory for 8 × 32: Go's anonymous RSS, Java's smallest heap",
-		unit: megabytes, linux: true, measure: measureMemoryNeed}},
+	name:     "heap",
+	long:     true,
+	oneJava:  true,
+	serial:   true,
+	discards: true,
+	rounds:   1,
+	rows: []row{{
+		name:    "heap",
+		title:   "memory for 8 × 32: Go's anonymous RSS, Java's smallest heap",
+		unit:    megabytes,
+		linux:   true,
+		measure: measureMemoryNeed,
+	}},
 }
 
 // heapTrial is what each heap is tried with.
 var heapTrial = stage{
-	name: "heap", prepare: startBroker,
-	rows: []row{sendRow("heap", "", load{shape: shape{8, 32}, size: 1024}, goal{})},
+	name:    "heap",
+	prepare: startBroker,
+	rows:    []row{sendRow("heap", "", load{shape: shape{8, 32}, size: 1024}, goal{})},
 }
 
 const (

@@ -21,7 +21,11 @@ import (
 // hugeStage is one experiment on each broker: it stores a backlog whose log is larger than the machine's memory, drains
 // it while a producer goes on sending, and restarts the broker on the full store.
 var hugeStage = stage{
-	name: "huge", long: true, oneJava: true, serial: true, rounds: 1,
+	name:    "huge",
+	long:    true,
+	oneJava: true,
+	serial:  true,
+	rounds:  1,
 	settings: map[string]string{
 		"cleanFileForciblyEnable":         "false", // else the backlog is deleted when the disk is 85% full
 		"maxTransferCountOnMessageInDisk": "32",    // as for cached messages; the default of 8 suits larger ones
@@ -30,17 +34,37 @@ var hugeStage = stage{
 		{name: "huge-drain", title: "huge backlog: drain at full speed, 8 queues", unit: perSecond, linux: true, measure: measureHugeBacklog},
 		{name: "huge-p99", title: "huge backlog: p99 of 5,000 sends/s during the drain at full speed", unit: micros, from: "huge-drain"},
 		{name: "huge-p99-before", title: "huge backlog: send p99 before there is one", unit: micros, from: "huge-drain"},
-		{name: "huge-p99-growth", title: "huge backlog: send p99 during the drain at full speed / before", unit: unit{lower: true, digits: 1},
-			from: "huge-drain"},
-		{name: "huge-p99-limit", title: "huge backlog: send p99 during the drain at full speed / that of the limit", unit: unit{lower: true, digits: 1},
-			goal: goal{atMost: 1}, from: "huge-drain"},
+		{
+			name:  "huge-p99-growth",
+			title: "huge backlog: send p99 during the drain at full speed / before",
+			unit:  unit{lower: true, digits: 1},
+			from:  "huge-drain",
+		},
+		{
+			name:  "huge-p99-limit",
+			title: "huge backlog: send p99 during the drain at full speed / that of the limit",
+			unit:  unit{lower: true, digits: 1},
+			goal:  goal{atMost: 1},
+			from:  "huge-drain",
+		},
 		{name: "huge-p99-paced", title: "huge backlog: send p99 during a drain at 50,000 msg/s", unit: micros, from: "huge-drain"},
-		{name: "huge-p99-paced-growth", title: "huge backlog: send p99 during a drain at 50,000 msg/s / before", unit: unit{lower: true, digits: 1},
-			goal: goal{atMost: 2}, from: "huge-drain"},
+		{
+			name:  "huge-p99-paced-growth",
+			title: "huge backlog: send p99 during a drain at 50,000 msg/s / before",
+			unit:  unit{lower: true, digits: 1},
+			goal:  goal{atMost: 2},
+			from:  "huge-drain",
+		},
 		{name: "huge-restart", title: "huge backlog: start to readable after a clean stop", unit: millis, from: "huge-drain"},
 		{name: "huge-recovery", title: "huge backlog: start to readable after kill -9", unit: millis, from: "huge-drain"},
-		{name: "huge-anon", title: "huge backlog: peak anonymous RSS", unit: megabytes, ownHeap: true,
-			goal: goal{atMost: 200 << 20 / 1e6}, from: "huge-drain"},
+		{
+			name:    "huge-anon",
+			title:   "huge backlog: peak anonymous RSS",
+			unit:    megabytes,
+			ownHeap: true,
+			goal:    goal{atMost: 200 << 20 / 1e6},
+			from:    "huge-drain",
+		},
 	},
 }
 

@@ -20,8 +20,9 @@ var bootStage = stage{
 }
 
 var recoveryStage = stage{
-	name: "recovery", prepare: prepareRecovery,
-	rows: []row{{name: "recovery", title: "recovery after kill -9 of 1 GiB, start of the process to readable", unit: gigabytes, measure: measureRecovery}},
+	name:    "recovery",
+	prepare: prepareRecovery,
+	rows:    []row{{name: "recovery", title: "recovery after kill -9 of 1 GiB, start of the process to readable", unit: gigabytes, measure: measureRecovery}},
 }
 
 var millionStage = memoryStage("million", "1,000,000 messages", fillMillion)
@@ -144,8 +145,12 @@ func memoryStage(name, content string, fill func(ctx context.Context, t *target)
 		anon, file, err := t.memory()
 		return sample{Value: anon, derived: map[string]sample{name + "-file": {Value: file}}}, err
 	}
-	return stage{name: name, goOnly: true, rows: []row{
-		{name: name + "-anon", title: "anonymous RSS at " + content, unit: megabytes, linux: true, measure: measure},
-		{name: name + "-file", title: "mapped files (RssFile) at " + content, unit: megabytes, linux: true, from: name + "-anon"},
-	}}
+	return stage{
+		name:   name,
+		goOnly: true,
+		rows: []row{
+			{name: name + "-anon", title: "anonymous RSS at " + content, unit: megabytes, linux: true, measure: measure},
+			{name: name + "-file", title: "mapped files (RssFile) at " + content, unit: megabytes, linux: true, from: name + "-anon"},
+		},
+	}
 }

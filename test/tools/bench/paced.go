@@ -17,10 +17,18 @@ import (
 
 // everydayStage has loads far below saturation, at which a server mostly pays for waking its threads.
 var everydayStage = stage{
-	name: "everyday", discards: true, limit: startForwarder, prepare: startBroker,
+	name:     "everyday",
+	discards: true,
+	limit:    startForwarder,
+	prepare:  startBroker,
 	settings: map[string]string{"brokerFastFailureEnable": "false"}, // a JVM that is still cold would reject sends
 	rows: slices.Concat(pacedRows(10_000), pacedRows(2000), []row{{ // a JVM warms up sooner at the higher rate
-		name: "idle", title: "no messages, 1,000 held pulls, CPU", unit: percentOfCore, goal: goal{atMost: 0.5}, linux: true, measure: measureIdle,
+		name:    "idle",
+		title:   "no messages, 1,000 held pulls, CPU",
+		unit:    percentOfCore,
+		goal:    goal{atMost: 0.5},
+		linux:   true,
+		measure: measureIdle,
 	}}),
 }
 
@@ -123,9 +131,15 @@ func (t *target) followQueue(ctx context.Context, client *remoting.Client, queue
 		return err
 	}
 	header := protocol.PullMessageRequestHeader{
-		ConsumerGroup: "bench", Topic: benchTopic, QueueID: queue, QueueOffset: end, MaxMsgNums: 32,
-		SysFlag: protocol.PullSubscription | protocol.PullSuspend, SuspendTimeoutMillis: pullSuspend.Milliseconds(),
-		Subscription: "*", ExpressionType: protocol.ExpressionTag,
+		ConsumerGroup:        "bench",
+		Topic:                benchTopic,
+		QueueID:              queue,
+		QueueOffset:          end,
+		MaxMsgNums:           32,
+		SysFlag:              protocol.PullSubscription | protocol.PullSuspend,
+		SuspendTimeoutMillis: pullSuspend.Milliseconds(),
+		Subscription:         "*",
+		ExpressionType:       protocol.ExpressionTag,
 	}
 	var response protocol.PullMessageResponseHeader
 	var onResponse remoting.Callback

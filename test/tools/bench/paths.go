@@ -21,7 +21,9 @@ import (
 // path requires. A measurement fails unless every message was stored or delivered exactly once.
 
 var pathsStage = stage{
-	name: "paths", settings: map[string]string{"enablePropertyFilter": "true"}, prepare: preparePaths,
+	name:     "paths",
+	settings: map[string]string{"enablePropertyFilter": "true"},
+	prepare:  preparePaths,
 	rows: []row{
 		pathRow("pop", "POP with acknowledgement, 8 consumers", perSecond, measurePop),
 		pathRow("filter-tag", "pull with a tag filter that matches 1%, messages scanned", perSecond,
@@ -55,7 +57,10 @@ func grpcStage(profile, prefix, through string) stage {
 
 // replicationStage has one master and its slave. The CPU time is that of both.
 var replicationStage = stage{
-	name: "replication", profile: "2m-2s-sync", discards: true, prepare: prepareReplication,
+	name:     "replication",
+	profile:  "2m-2s-sync",
+	discards: true,
+	prepare:  prepareReplication,
 	adjust: func(p *profiles.Profile) {
 		p.Nodes = slices.DeleteFunc(p.Nodes, func(n profiles.NodeSpec) bool { return strings.HasPrefix(n.Name, "broker-b") })
 	},

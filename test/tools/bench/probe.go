@@ -30,12 +30,16 @@ func (t *target) probeSends(ctx context.Context, size int, work func() error) (s
 	untilDone, stop := context.WithCancel(ctx)
 	defer stop()
 	var working errgroup.Group
-	cfg := engine.Config{Plan: plan, Driver: t.driver, Measuring: func(context.Context) {
-		working.Go(func() error {
-			defer stop()
-			return work()
-		})
-	}}
+	cfg := engine.Config{
+		Plan:   plan,
+		Driver: t.driver,
+		Measuring: func(context.Context) {
+			working.Go(func() error {
+				defer stop()
+				return work()
+			})
+		},
+	}
 	if t.name != limitName { // the limit serves no administrative requests
 		cfg.Admin = t.admin
 	}

@@ -13,7 +13,9 @@ import (
 
 // backlogStage has files of 64 MiB, because recovery reads the last three at startup.
 var backlogStage = stage{
-	name: "backlog", settings: map[string]string{"mappedFileSizeCommitLog": fmt.Sprint(64 << 20)}, prepare: prepareBacklog,
+	name:     "backlog",
+	settings: map[string]string{"mappedFileSizeCommitLog": fmt.Sprint(64 << 20)},
+	prepare:  prepareBacklog,
 	rows: []row{
 		{name: "pull-cold", title: "pull of a cold backlog, 8 queues", unit: perSecond, goal: goal{value: 2}, linux: true, measure: pullCold},
 		{name: "pull-warm", title: "pull of a warm backlog, 8 queues", unit: perSecond, warm: true, measure: pullWarm},
@@ -92,8 +94,14 @@ type pulls struct {
 
 func (p pulls) loop(queue int32) requestLoop {
 	header := protocol.PullMessageRequestHeader{
-		ConsumerGroup: "bench", Topic: p.topic, QueueID: queue, QueueOffset: p.from, MaxMsgNums: 32,
-		SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
+		ConsumerGroup:  "bench",
+		Topic:          p.topic,
+		QueueID:        queue,
+		QueueOffset:    p.from,
+		MaxMsgNums:     32,
+		SysFlag:        protocol.PullSubscription,
+		Subscription:   "*",
+		ExpressionType: protocol.ExpressionTag,
 	}
 	if p.groups != nil {
 		header.MaxMsgNums = 1

@@ -13,7 +13,10 @@ import (
 )
 
 var asyncStage = stage{
-	name: "async", discards: true, limit: startEcho, prepare: startBroker,
+	name:     "async",
+	discards: true,
+	limit:    startEcho,
+	prepare:  startBroker,
 	rows: []row{ // the first row takes most of the warm-up, which is shortest at a high rate
 		sendRow("async-256", "8 connections × 32 in flight", load{shape: shape{8, 32}, size: 1024}, goal{cpu: 5}),
 		sendRow("async-1", "1 × 1", load{shape: shape{1, 1}, size: 1024}, goal{cpu: 6}),
@@ -25,14 +28,22 @@ var asyncStage = stage{
 
 // wideStage comes after the other rows, because idle queues would add to their CPU time.
 var wideStage = stage{
-	name: "wide", follows: "async", discards: true, limit: startEcho, prepare: startBroker,
+	name:     "wide",
+	follows:  "async",
+	discards: true,
+	limit:    startEcho,
+	prepare:  startBroker,
 	rows: []row{
 		sendRow("async-queues", "8 × 32, 10,000 queues", load{shape: shape{8, 32}, size: 1024, topics: 100, queues: 100}, goal{cpu: 5}),
 	},
 }
 
 var syncStage = stage{
-	name: "sync", settings: map[string]string{"flushDiskType": "SYNC_FLUSH"}, discards: true, limit: bareDisk, prepare: startBroker,
+	name:     "sync",
+	settings: map[string]string{"flushDiskType": "SYNC_FLUSH"},
+	discards: true,
+	limit:    bareDisk,
+	prepare:  startBroker,
 	rows: []row{
 		sendRow("sync-256", "8 × 32, SYNC_FLUSH", load{shape: shape{8, 32}, size: 1024}, goal{cpu: 6}),
 		sendRow("sync-1", "1 × 1, SYNC_FLUSH", load{shape: shape{1, 1}, size: 1024}, goal{}),
@@ -41,10 +52,17 @@ var syncStage = stage{
 
 // sendRow returns a row that measures sends.
 func sendRow(name, title string, l load, g goal) row {
-	return row{name: name, title: "send, " + title, unit: perSecond, goal: g, limited: true, warm: true,
+	return row{
+		name:    name,
+		title:   "send, " + title,
+		unit:    perSecond,
+		goal:    g,
+		limited: true,
+		warm:    true,
 		measure: func(ctx context.Context, t *target, _ int) (sample, error) {
 			return t.measureSends(ctx, l)
-		}}
+		},
+	}
 }
 
 // startBroker prepares a stage whose rows share the broker.

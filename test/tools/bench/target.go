@@ -104,7 +104,10 @@ func (t *target) start(ctx context.Context) error {
 		return err
 	}
 	o := profiles.Options{
-		Command: []string{t.bench.program(t.name)}, Data: t.dir, Overrides: t.settings, Pprof: t.isProfiled(),
+		Command:   []string{t.bench.program(t.name)},
+		Data:      t.dir,
+		Overrides: t.settings,
+		Pprof:     t.isProfiled(),
 	}
 	if len(p.Nodes) > 2 { // with Admin, a proxy or a slave starts only after the master has registered
 		o.Admin = wire.Access{}

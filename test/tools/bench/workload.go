@@ -62,8 +62,11 @@ func workloadStage(workload string, wanted ...workloadResult) stage {
 // runWorkload runs a workload until the run says something about the target, at most three times. A warm-up is one short run.
 func (t *target) runWorkload(ctx context.Context, workload string) (*results.Record, error) {
 	o := runner.Options{
-		Workload: workload, Profile: profiles.ExternalName, Driver: wire.Name, Out: filepath.Join(t.dir, "run"),
-		Set: []string{"namesrv=" + strings.Join(t.cluster.NameServers(), ";")},
+		Workload: workload,
+		Profile:  profiles.ExternalName,
+		Driver:   wire.Name,
+		Out:      filepath.Join(t.dir, "run"),
+		Set:      []string{"namesrv=" + strings.Join(t.cluster.NameServers(), ";")},
 	}
 	if !t.bench.binary {
 		o.Set = append(o.Set, "client.serializeType=JSON")

@@ -37,8 +37,13 @@ func (a *Admin) Names(ctx context.Context) (topics, groups []string, err error) 
 func (a *Admin) HoldLease(ctx context.Context, name string) (release func(context.Context) error) {
 	config := protocol.NewSubscriptionGroupConfig(name)
 	heartbeat := &protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&protocol.HeartbeatData{
-		ClientID: clientID(name), ProducerDataSet: []protocol.ProducerData{}, ConsumerDataSet: []protocol.ConsumerData{{
-			GroupName: name, ConsumeType: "CONSUME_ACTIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
+		ClientID:        clientID(name),
+		ProducerDataSet: []protocol.ProducerData{},
+		ConsumerDataSet: []protocol.ConsumerData{{
+			GroupName:           name,
+			ConsumeType:         "CONSUME_ACTIVELY",
+			MessageModel:        "CLUSTERING",
+			ConsumeFromWhere:    "CONSUME_FROM_LAST_OFFSET",
 			SubscriptionDataSet: []protocol.SubscriptionData{},
 		}},
 	})}

@@ -113,7 +113,10 @@ func (a *Admin) resetByTime(ctx context.Context, queues []routedQueue, group str
 		}
 		requested[q.Addr] = true
 		table, err := a.Node(q.Addr).ResetOffset(ctx, &protocol.ResetOffsetRequestHeader{
-			Topic: q.Topic, Group: group, Timestamp: storeTime(at), IsForce: true,
+			Topic:     q.Topic,
+			Group:     group,
+			Timestamp: storeTime(at),
+			IsForce:   true,
 		})
 		if err != nil {
 			return err
@@ -153,7 +156,10 @@ func (a *Admin) checkServerSideReset(ctx context.Context, queues []routedQueue) 
 func (a *Admin) resolveOffset(ctx context.Context, q routedQueue, to driver.Place) (int64, error) {
 	if !to.At.IsZero() {
 		return a.Node(q.Addr).SearchOffset(ctx, &protocol.SearchOffsetRequestHeader{
-			Topic: q.Topic, QueueID: q.QueueID, BrokerName: q.BrokerName, Timestamp: storeTime(to.At),
+			Topic:      q.Topic,
+			QueueID:    q.QueueID,
+			BrokerName: q.BrokerName,
+			Timestamp:  storeTime(to.At),
 		})
 	}
 	end, err := a.Node(q.Addr).MaxOffset(ctx, q.header())
@@ -166,7 +172,11 @@ func (a *Admin) resolveOffset(ctx context.Context, q routedQueue, to driver.Plac
 
 func (a *Admin) resetQueue(ctx context.Context, q routedQueue, group string, offset int64) error {
 	_, err := a.Node(q.Addr).ResetOffset(ctx, &protocol.ResetOffsetRequestHeader{
-		Topic: q.Topic, Group: group, IsForce: true, QueueID: protocol.Some(q.QueueID), Offset: protocol.Some(offset),
+		Topic:   q.Topic,
+		Group:   group,
+		IsForce: true,
+		QueueID: protocol.Some(q.QueueID),
+		Offset:  protocol.Some(offset),
 	})
 	return err
 }
@@ -254,8 +264,15 @@ func (a *Admin) pull(ctx context.Context, group string, q routedQueue, at int64,
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	resp, err := a.client.Invoke(ctx, q.Addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
-		ConsumerGroup: cmp.Or(group, protocol.ToolsGroup), Topic: q.Topic, QueueID: q.QueueID, QueueOffset: at, MaxMsgNums: n,
-		SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag, BrokerName: q.BrokerName,
+		ConsumerGroup:  cmp.Or(group, protocol.ToolsGroup),
+		Topic:          q.Topic,
+		QueueID:        q.QueueID,
+		QueueOffset:    at,
+		MaxMsgNums:     n,
+		SysFlag:        protocol.PullSubscription,
+		Subscription:   "*",
+		ExpressionType: protocol.ExpressionTag,
+		BrokerName:     q.BrokerName,
 	}})
 	if err == nil && !isPullResult(resp.Status) {
 		err = responseError(resp)

@@ -71,11 +71,19 @@ func (a *Admin) Deliver(ctx context.Context, addr, topic, broker string) error {
 	}
 	defer conn.Close()
 	header := protocol.SendMessageRequestHeader{
-		ProducerGroup: probeGroup, Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 1,
-		BornTimestamp: time.Now().UnixMilli(), BrokerName: broker, Properties: string(appendProperties(nil, "", "")),
+		ProducerGroup:         probeGroup,
+		Topic:                 topic,
+		DefaultTopic:          protocol.TopicAutoCreate,
+		DefaultTopicQueueNums: 1,
+		BornTimestamp:         time.Now().UnixMilli(),
+		BrokerName:            broker,
+		Properties:            string(appendProperties(nil, "", "")),
 	}
-	resp, err := conn.Invoke(ctx, &protocol.Command{Code: protocol.CodeSendMessageV2, Header: &header,
-		Body: []byte("rmqbench: is anybody there?")})
+	resp, err := conn.Invoke(ctx, &protocol.Command{
+		Code:   protocol.CodeSendMessageV2,
+		Header: &header,
+		Body:   []byte("rmqbench: is anybody there?"),
+	})
 	if err == nil {
 		err = responseError(resp)
 	}

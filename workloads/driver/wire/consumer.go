@@ -106,13 +106,27 @@ func (d *Driver) newConsumer(cfg driver.ConsumerConfig) *consumer {
 		cfg.Invisible = driver.DefaultInvisible
 	}
 	c := &consumer{
-		cfg: cfg, nameServers: d.nameServers, id: clientID(cfg.Instance), strategy: strategyFor(&cfg),
-		tags: workloads.SelectedTags(cfg.Tags), signsRequests: d.opts.Access.Credentials != nil, backoff: cmp.Or(d.opts.PullBackoff, defaultBackoff),
-		topics: cfg.Topics(), subVersion: time.Now().UnixMilli(), started: time.Now(),
-		ready: make(chan struct{}), needRebalance: make(chan struct{}, 1), needHeartbeat: make(chan struct{}, 1),
-		work: make(chan workItem, max(1, cfg.Threads)), retryRoute: &route{}, seenBrokers: brokerLastSeen{},
-		owned: map[protocol.MessageQueue]*puller{}, releasing: map[protocol.MessageQueue]bool{},
-		poppers: map[popSource]*popper{}, locating: make(chan struct{}, maxConcurrent), localOffsets: map[protocol.MessageQueue]int64{},
+		cfg:           cfg,
+		nameServers:   d.nameServers,
+		id:            clientID(cfg.Instance),
+		strategy:      strategyFor(&cfg),
+		tags:          workloads.SelectedTags(cfg.Tags),
+		signsRequests: d.opts.Access.Credentials != nil,
+		backoff:       cmp.Or(d.opts.PullBackoff, defaultBackoff),
+		topics:        cfg.Topics(),
+		subVersion:    time.Now().UnixMilli(),
+		started:       time.Now(),
+		ready:         make(chan struct{}),
+		needRebalance: make(chan struct{}, 1),
+		needHeartbeat: make(chan struct{}, 1),
+		work:          make(chan workItem, max(1, cfg.Threads)),
+		retryRoute:    &route{},
+		seenBrokers:   brokerLastSeen{},
+		owned:         map[protocol.MessageQueue]*puller{},
+		releasing:     map[protocol.MessageQueue]bool{},
+		poppers:       map[popSource]*popper{},
+		locating:      make(chan struct{}, maxConcurrent),
+		localOffsets:  map[protocol.MessageQueue]int64{},
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	opts := d.opts

@@ -111,7 +111,10 @@ func isUntrusted(err error) bool {
 // routes, and only brokers and proxies have clients.
 func (a Access) probeRemoting(ctx context.Context, addr string) (Service, error) {
 	client := remoting.NewClient(remoting.ClientOptions{
-		Credentials: a.Credentials, TLS: a.TLS, DialTimeout: identifyTimeout, Log: slog.New(slog.DiscardHandler),
+		Credentials: a.Credentials,
+		TLS:         a.TLS,
+		DialTimeout: identifyTimeout,
+		Log:         slog.New(slog.DiscardHandler),
 	})
 	defer client.Close()
 	request := func(cmd *protocol.Command) func() (*protocol.Command, error) {

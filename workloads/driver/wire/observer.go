@@ -100,11 +100,17 @@ func (o *Observer) CheckSend(ctx context.Context, group, topic string, types []d
 		for _, kind := range types {
 			property := typeProperties[kind]
 			_, err := o.admin.Node(q.Addr).Do(ctx, &protocol.Command{
-				Code: protocol.CodeSendMessageV2, Body: []byte("rmqbench: may I send?"),
+				Code: protocol.CodeSendMessageV2,
+				Body: []byte("rmqbench: may I send?"),
 				Header: &protocol.SendMessageRequestHeader{
-					ProducerGroup: group, Topic: topic, DefaultTopic: topic, DefaultTopicQueueNums: 1, QueueID: math.MaxInt32,
-					BornTimestamp: time.Now().UnixMilli(), BrokerName: q.BrokerName,
-					Properties: string(protocol.AppendProperty(appendUniqKey(nil), property[0], property[1])),
+					ProducerGroup:         group,
+					Topic:                 topic,
+					DefaultTopic:          topic,
+					DefaultTopicQueueNums: 1,
+					QueueID:               math.MaxInt32,
+					BornTimestamp:         time.Now().UnixMilli(),
+					BrokerName:            q.BrokerName,
+					Properties:            string(protocol.AppendProperty(appendUniqKey(nil), property[0], property[1])),
 				},
 			})
 			if err != nil && (!protocol.IsResponseError(err) || driver.IsSetupError(err)) {

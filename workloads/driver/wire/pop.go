@@ -110,9 +110,17 @@ func (p *popper) sendPop() *popBatch {
 		born = time.Now().UnixMilli()
 	}
 	cmd := protocol.Command{Code: protocol.CodePopMessage, Header: &protocol.PopMessageRequestHeader{
-		ConsumerGroup: p.c.cfg.Group, Topic: p.topic, QueueID: -1, MaxMsgNums: int32(p.c.cfg.PullBatch),
-		InvisibleTime: p.c.cfg.Invisible.Milliseconds(), PollTime: pullSuspend.Milliseconds(), BornTime: born, InitMode: mode,
-		ExpressionType: kind, Expression: text, BrokerName: p.broker,
+		ConsumerGroup:  p.c.cfg.Group,
+		Topic:          p.topic,
+		QueueID:        -1,
+		MaxMsgNums:     int32(p.c.cfg.PullBatch),
+		InvisibleTime:  p.c.cfg.Invisible.Milliseconds(),
+		PollTime:       pullSuspend.Milliseconds(),
+		BornTime:       born,
+		InitMode:       mode,
+		ExpressionType: kind,
+		Expression:     text,
+		BrokerName:     p.broker,
 	}}
 	b := &popBatch{p: p, addr: *p.addr.Load(), done: make(chan struct{})}
 	if err := p.c.client.GoTimeout(b.addr, &cmd, pullTimeout, b.complete); err != nil {

@@ -58,9 +58,16 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 		return nil, i18n.Errorf("producer %s: topic %s has no queue that can be written", cfg.Instance, topics[i])
 	}
 	p := &producer{
-		cfg: cfg, nameServers: d.nameServers, client: d.opts.client(max(cfg.MaxInFlight+16, 64)), id: clientID(cfg.Instance),
-		needRoute: make(chan struct{}, 1), needHeartbeat: make(chan struct{}, 1), closed: make(chan struct{}),
-		inFlight: inFlight{idle: make(chan struct{})}, seenBrokers: brokerLastSeen{}, topics: topics,
+		cfg:           cfg,
+		nameServers:   d.nameServers,
+		client:        d.opts.client(max(cfg.MaxInFlight+16, 64)),
+		id:            clientID(cfg.Instance),
+		needRoute:     make(chan struct{}, 1),
+		needHeartbeat: make(chan struct{}, 1),
+		closed:        make(chan struct{}),
+		inFlight:      inFlight{idle: make(chan struct{})},
+		seenBrokers:   brokerLastSeen{},
+		topics:        topics,
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.applyRoutes(routes) //nolint:errcheck // nothing can be missing yet
@@ -218,7 +225,9 @@ func (p *producer) heartbeat(ctx context.Context) error {
 // producerHeartbeat returns the heartbeat of a producer of the group.
 func producerHeartbeat(id, group string) []byte {
 	return protocol.Marshal(&protocol.HeartbeatData{
-		ClientID: id, ProducerDataSet: []protocol.ProducerData{{GroupName: group}}, ConsumerDataSet: []protocol.ConsumerData{},
+		ClientID:        id,
+		ProducerDataSet: []protocol.ProducerData{{GroupName: group}},
+		ConsumerDataSet: []protocol.ConsumerData{},
 	})
 }
 
@@ -291,8 +300,11 @@ func (p *producer) newWriteQueues(routes []*route) *writeQueues {
 
 func (p *producer) newMaster(q *routedQueue, buffer *sendBuffer) *master {
 	h := protocol.SendMessageRequestHeader{
-		ProducerGroup: p.cfg.Group, Topic: q.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: defaultQueueNums,
-		BrokerName: q.BrokerName,
+		ProducerGroup:         p.cfg.Group,
+		Topic:                 q.Topic,
+		DefaultTopic:          protocol.TopicAutoCreate,
+		DefaultTopicQueueNums: defaultQueueNums,
+		BrokerName:            q.BrokerName,
 	}
 	m := &master{topic: q.Topic, name: q.BrokerName, addr: q.Addr, single: protocol.NewSendTemplate(h), sendBuffer: buffer}
 	h.Batch = true

@@ -76,15 +76,25 @@ type pullBatch struct {
 
 func newPuller(c *consumer, t routedQueue) *puller {
 	p := &puller{
-		c: c, q: t.MessageQueue, responses: make(chan *pullBatch, 1), orderlyResult: make(chan bool, 1),
-		emptied: make(chan struct{}, 1), locked: make(chan struct{}, 1), moved: make(chan struct{}, 1),
+		c:             c,
+		q:             t.MessageQueue,
+		responses:     make(chan *pullBatch, 1),
+		orderlyResult: make(chan bool, 1),
+		emptied:       make(chan struct{}, 1),
+		locked:        make(chan struct{}, 1),
+		moved:         make(chan struct{}, 1),
 	}
 	p.ctx, p.halt = context.WithCancel(c.ctx)
 	p.addr.Store(&t.Addr)
 	p.previous.Store(-1)
 	p.header = protocol.PullMessageRequestHeader{
-		ConsumerGroup: c.cfg.Group, Topic: t.Topic, QueueID: t.QueueID, MaxMsgNums: int32(c.cfg.PullBatch),
-		SuspendTimeoutMillis: pullSuspend.Milliseconds(), ExpressionType: protocol.ExpressionTag, BrokerName: t.BrokerName,
+		ConsumerGroup:        c.cfg.Group,
+		Topic:                t.Topic,
+		QueueID:              t.QueueID,
+		MaxMsgNums:           int32(c.cfg.PullBatch),
+		SuspendTimeoutMillis: pullSuspend.Milliseconds(),
+		ExpressionType:       protocol.ExpressionTag,
+		BrokerName:           t.BrokerName,
 	}
 	if t.Topic != c.retryTopic {
 		p.header.ExpressionType, _ = c.expression()
@@ -336,7 +346,10 @@ func (p *puller) recordFetches(b *pullBatch) {
 	for i := range b.msgs {
 		offset := b.msgs[i].QueueOffset
 		b.fetches = append(b.fetches, driver.Fetch{
-			Known: true, Moved: i == 0 && p.next <= previous, Previous: previous, Gap: max(0, offset-p.frontier),
+			Known:    true,
+			Moved:    i == 0 && p.next <= previous,
+			Previous: previous,
+			Gap:      max(0, offset-p.frontier),
 		})
 		previous = offset
 		p.frontier = max(p.frontier, offset+1)

@@ -29,7 +29,11 @@ func (c *consumer) expression() (kind, text string) {
 
 func (c *consumer) subscriptions() []protocol.SubscriptionData {
 	all := protocol.SubscriptionData{
-		SubString: "*", TagsSet: []string{}, CodeSet: []int32{}, SubVersion: c.subVersion, ExpressionType: protocol.ExpressionTag,
+		SubString:      "*",
+		TagsSet:        []string{},
+		CodeSet:        []int32{},
+		SubVersion:     c.subVersion,
+		ExpressionType: protocol.ExpressionTag,
 	}
 	own := all
 	own.ExpressionType, own.SubString = c.expression()
@@ -63,7 +67,9 @@ func (c *consumer) checkExpression(ctx context.Context) error {
 		return nil
 	}
 	body := protocol.Marshal(&protocol.CheckClientBody{
-		ClientID: c.id, Group: c.cfg.Group, SubscriptionData: &c.subscriptions()[0],
+		ClientID:         c.id,
+		Group:            c.cfg.Group,
+		SubscriptionData: &c.subscriptions()[0],
 	})
 	if err := c.fatalError(c.sendToBrokers(ctx, &protocol.Command{Code: protocol.CodeCheckClientConfig, Body: body})); err != nil {
 		return i18n.Errorf("SQL expression %q: %w", c.cfg.SQL, err)
@@ -88,8 +94,11 @@ func (c *consumer) heartbeat(ctx context.Context) error {
 
 func (c *consumer) heartbeatRequest() *protocol.Command {
 	data := protocol.ConsumerData{
-		GroupName: c.cfg.Group, ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING",
-		ConsumeFromWhere: "CONSUME_FROM_FIRST_OFFSET", SubscriptionDataSet: c.subscriptions(),
+		GroupName:           c.cfg.Group,
+		ConsumeType:         "CONSUME_PASSIVELY",
+		MessageModel:        "CLUSTERING",
+		ConsumeFromWhere:    "CONSUME_FROM_FIRST_OFFSET",
+		SubscriptionDataSet: c.subscriptions(),
 	}
 	switch c.cfg.Mode {
 	case driver.Pull:
@@ -104,7 +113,9 @@ func (c *consumer) heartbeatRequest() *protocol.Command {
 		data.ConsumeFromWhere = "CONSUME_FROM_LAST_OFFSET"
 	}
 	return &protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&protocol.HeartbeatData{
-		ClientID: c.id, ProducerDataSet: []protocol.ProducerData{}, ConsumerDataSet: []protocol.ConsumerData{data},
+		ClientID:        c.id,
+		ProducerDataSet: []protocol.ProducerData{},
+		ConsumerDataSet: []protocol.ConsumerData{data},
 	})}
 }
 

@@ -178,7 +178,12 @@ func replyTo(m *protocol.Message, group, broker string) (cmd *protocol.Command, 
 	}
 	props = appendUniqKey(protocol.AppendProperty(props, protocol.PropWait, "true"))
 	return &protocol.Command{Code: protocol.CodeSendReplyMessageV2, Header: &protocol.SendMessageRequestHeader{
-		ProducerGroup: group, Topic: cluster + protocol.SuffixReplyTopic, DefaultTopic: protocol.TopicAutoCreate,
-		DefaultTopicQueueNums: defaultQueueNums, BornTimestamp: time.Now().UnixMilli(), Properties: string(props), BrokerName: broker,
+		ProducerGroup:         group,
+		Topic:                 cluster + protocol.SuffixReplyTopic,
+		DefaultTopic:          protocol.TopicAutoCreate,
+		DefaultTopicQueueNums: defaultQueueNums,
+		BornTimestamp:         time.Now().UnixMilli(),
+		Properties:            string(props),
+		BrokerName:            broker,
 	}}, true
 }

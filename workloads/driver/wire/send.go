@@ -118,8 +118,12 @@ var compressionFlags = map[workloads.Compression]int32{
 // fill builds the request of a call, which is valid until the next fill.
 func (f *requestBuffer) fill(c *sendCall) error {
 	m := c.m
-	f.header = protocol.TemplateSend{SendTemplate: c.to.single, QueueID: c.to.queue, BornTimestamp: m.Called.UnixMilli(),
-		Properties: defaultProperties}
+	f.header = protocol.TemplateSend{
+		SendTemplate:  c.to.single,
+		QueueID:       c.to.queue,
+		BornTimestamp: m.Called.UnixMilli(),
+		Properties:    defaultProperties,
+	}
 	f.command = protocol.Command{Code: protocol.CodeSendMessageV2, Header: &f.header, Body: m.Body}
 	if len(m.Batch) > 0 {
 		return f.fillBatch(c)

@@ -34,8 +34,13 @@ func strategyFor(cfg *driver.ConsumerConfig) consumeStrategy {
 	w := consumeStrategy{deliver: (*puller).deliverConcurrently, onFailure: (*puller).sendBack, prefetch: true}
 	switch cfg.Mode {
 	case driver.Orderly:
-		w = consumeStrategy{deliver: (*puller).deliverInOrder, onFailure: retryLocally, prefetch: true, sequential: true,
-			locks: !cfg.Broadcast}
+		w = consumeStrategy{
+			deliver:    (*puller).deliverInOrder,
+			onFailure:  retryLocally,
+			prefetch:   true,
+			sequential: true,
+			locks:      !cfg.Broadcast,
+		}
 	case driver.Pull:
 		w.deliver = (*puller).deliverAndCommit
 		w.prefetch = false
@@ -192,8 +197,13 @@ func (c *consumer) sendBack(addr, broker string, m *protocol.Message, topic stri
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	_, err := invoke(ctx, c.client, addr, protocol.NewRequest(protocol.CodeConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequestHeader{
-		Offset: m.PhysicalOffset, Group: c.cfg.Group, DelayLevel: level, OriginMsgID: protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset),
-		OriginTopic: topic, MaxReconsumeTimes: protocol.Some(int32(c.cfg.MaxReconsume)), BrokerName: broker,
+		Offset:            m.PhysicalOffset,
+		Group:             c.cfg.Group,
+		DelayLevel:        level,
+		OriginMsgID:       protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset),
+		OriginTopic:       topic,
+		MaxReconsumeTimes: protocol.Some(int32(c.cfg.MaxReconsume)),
+		BrokerName:        broker,
 	}))
 	return err
 }
@@ -212,12 +222,21 @@ func (p *puller) sendToRetry(m *protocol.Message) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	_, err := invoke(ctx, p.c.client, *p.addr.Load(), &protocol.Command{
-		Code: protocol.CodeSendMessageV2, Body: m.Body, Header: &protocol.SendMessageRequestHeader{
-			ProducerGroup: "CLIENT_INNER_PRODUCER", Topic: protocol.PrefixRetry + p.c.cfg.Group, DefaultTopic: protocol.TopicAutoCreate,
-			DefaultTopicQueueNums: defaultQueueNums, SysFlag: m.SysFlag & (protocol.SysFlagCompressed | protocol.SysFlagCompressionMask),
-			Flag: m.Flag, BornTimestamp: m.BornTimestamp, Properties: string(b),
-			ReconsumeTimes: m.ReconsumeTimes, MaxReconsumeTimes: int32(p.c.cfg.MaxReconsume), HasMaxReconsumeTimes: true,
-			BrokerName: p.q.BrokerName,
+		Code: protocol.CodeSendMessageV2,
+		Body: m.Body,
+		Header: &protocol.SendMessageRequestHeader{
+			ProducerGroup:         "CLIENT_INNER_PRODUCER",
+			Topic:                 protocol.PrefixRetry + p.c.cfg.Group,
+			DefaultTopic:          protocol.TopicAutoCreate,
+			DefaultTopicQueueNums: defaultQueueNums,
+			SysFlag:               m.SysFlag & (protocol.SysFlagCompressed | protocol.SysFlagCompressionMask),
+			Flag:                  m.Flag,
+			BornTimestamp:         m.BornTimestamp,
+			Properties:            string(b),
+			ReconsumeTimes:        m.ReconsumeTimes,
+			MaxReconsumeTimes:     int32(p.c.cfg.MaxReconsume),
+			HasMaxReconsumeTimes:  true,
+			BrokerName:            p.q.BrokerName,
 		},
 	})
 	p.c.nameServers.reportError(driver.OpSendBack, err)
@@ -234,9 +253,16 @@ func fillReceived(r *driver.Received, m *protocol.Message, broker string) {
 		body = r.Buffer
 	}
 	*r = driver.Received{
-		Topic: m.Topic, Broker: broker, Queue: m.QueueID, Offset: m.QueueOffset,
-		Stored: time.UnixMilli(m.StoreTimestamp), Body: body, Buffer: r.Buffer,
-		Flag: m.Flag, Attempt: int(m.ReconsumeTimes), Retry: strings.HasPrefix(m.Topic, protocol.PrefixRetry),
+		Topic:   m.Topic,
+		Broker:  broker,
+		Queue:   m.QueueID,
+		Offset:  m.QueueOffset,
+		Stored:  time.UnixMilli(m.StoreTimestamp),
+		Body:    body,
+		Buffer:  r.Buffer,
+		Flag:    m.Flag,
+		Attempt: int(m.ReconsumeTimes),
+		Retry:   strings.HasPrefix(m.Topic, protocol.PrefixRetry),
 	}
 	r.Tag, _ = protocol.Property(m.Properties, protocol.PropTags)
 	r.Key, _ = protocol.Property(m.Properties, protocol.PropKeys)

@@ -134,8 +134,11 @@ func (a *Admin) createBatch(ctx context.Context, addr string, topics []string, c
 		}
 	}
 	header := protocol.CreateTopicRequestHeader{
-		DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: config.ReadQueueNums, WriteQueueNums: config.WriteQueueNums,
-		Perm: config.Perm, TopicFilterType: config.TopicFilterType,
+		DefaultTopic:    protocol.TopicAutoCreate,
+		ReadQueueNums:   config.ReadQueueNums,
+		WriteQueueNums:  config.WriteQueueNums,
+		Perm:            config.Perm,
+		TopicFilterType: config.TopicFilterType,
 	}
 	for change, value := range config.Attributes { // there is at most one
 		header.Attributes = protocol.Some(change + "=" + value)

@@ -44,8 +44,14 @@ func (c *sendCall) endTransaction(res driver.Result, response *protocol.SendMess
 		return
 	}
 	cmd := protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{
-		Topic: c.to.topic, ProducerGroup: c.p.cfg.Group, TranStateTableOffset: half, CommitLogOffset: logOffset,
-		CommitOrRollback: transactionFlags[action], MsgID: response.TransactionID, TransactionID: response.TransactionID, BrokerName: c.to.name,
+		Topic:                c.to.topic,
+		ProducerGroup:        c.p.cfg.Group,
+		TranStateTableOffset: half,
+		CommitLogOffset:      logOffset,
+		CommitOrRollback:     transactionFlags[action],
+		MsgID:                response.TransactionID,
+		TransactionID:        response.TransactionID,
+		BrokerName:           c.to.name,
 	})
 	complete := func(resp *protocol.Command, err error) {
 		if err == nil {
@@ -94,9 +100,15 @@ func (p *producer) onCheckTransaction(r *remoting.Request) {
 	if err == nil {
 		id, _ := protocol.Property(m.Properties, protocol.PropUniqKey)
 		err = r.Conn.Oneway(protocol.NewRequest(protocol.CodeEndTransaction, &protocol.EndTransactionRequestHeader{
-			Topic: m.Topic, ProducerGroup: group, TranStateTableOffset: h.TranStateTableOffset, CommitLogOffset: h.CommitLogOffset,
-			CommitOrRollback: transactionFlags[action], FromTransactionCheck: true, MsgID: id, TransactionID: h.TransactionID,
-			BrokerName: h.BrokerName,
+			Topic:                m.Topic,
+			ProducerGroup:        group,
+			TranStateTableOffset: h.TranStateTableOffset,
+			CommitLogOffset:      h.CommitLogOffset,
+			CommitOrRollback:     transactionFlags[action],
+			FromTransactionCheck: true,
+			MsgID:                id,
+			TransactionID:        h.TransactionID,
+			BrokerName:           h.BrokerName,
 		}))
 	}
 	p.nameServers.reportError(driver.OpEndTransaction, err)

@@ -259,6 +259,10 @@ func (p *puller) awaitIdle() {
 
 func commitCommand(group string, q protocol.MessageQueue, at int64) *protocol.Command {
 	return protocol.NewRequest(protocol.CodeUpdateConsumerOffset, &protocol.UpdateConsumerOffsetRequestHeader{
-		ConsumerGroup: group, Topic: q.Topic, QueueID: q.QueueID, CommitOffset: at, BrokerName: q.BrokerName,
+		ConsumerGroup: group,
+		Topic:         q.Topic,
+		QueueID:       q.QueueID,
+		CommitOffset:  at,
+		BrokerName:    q.BrokerName,
 	})
 }

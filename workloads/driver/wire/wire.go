@@ -52,10 +52,16 @@ const Name = "wire"
 
 // Spec describes the driver.
 var Spec = driver.Spec{
-	Name: Name, Systems: []string{"rocketmq"}, Protocol: "remoting", Describe: describe,
+	Name:     Name,
+	Systems:  []string{"rocketmq"},
+	Protocol: "remoting",
+	Describe: describe,
 	New: func(o driver.Options) (driver.Driver, error) {
 		return New(Options{
-			NameServers: o.Addresses, Log: o.Log, Cluster: o.Cluster, Access: Access{newCredentials(o.User, o.Password), o.TLS},
+			NameServers: o.Addresses,
+			Log:         o.Log,
+			Cluster:     o.Cluster,
+			Access:      Access{newCredentials(o.User, o.Password), o.TLS},
 			JSONHeaders: o.Client[serializeTypeOption] == "JSON",
 		})
 	},
@@ -133,8 +139,13 @@ func (o *Options) client(inFlight int) *remoting.Client {
 		e = protocol.JSON
 	}
 	return remoting.NewClient(remoting.ClientOptions{
-		Network: o.Network, Log: o.Log, DialTimeout: o.DialTimeout, Encoding: e, MaxInFlight: inFlight,
-		Credentials: o.Access.Credentials, TLS: o.Access.TLS,
+		Network:     o.Network,
+		Log:         o.Log,
+		DialTimeout: o.DialTimeout,
+		Encoding:    e,
+		MaxInFlight: inFlight,
+		Credentials: o.Access.Credentials,
+		TLS:         o.Access.TLS,
 	})
 }
 

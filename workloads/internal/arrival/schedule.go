@@ -102,8 +102,9 @@ func NewShardSchedule(plan *workloads.Plan, g, shard, of int) *Schedule {
 	for i := range plan.Phases {
 		p := &plan.Phases[i]
 		d := phaseCurve{
-			start: start, length: p.Duration,
-			seed: random.NewStream(plan.Seed, random.PurposeGaps, uint64(g), uint64(i)),
+			start:  start,
+			length: p.Duration,
+			seed:   random.NewStream(plan.Seed, random.PurposeGaps, uint64(g), uint64(i)),
 		}
 		start += p.Duration
 		if a := InPhase(plan, g, p); a != nil {

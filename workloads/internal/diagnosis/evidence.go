@@ -61,9 +61,16 @@ func readEvidence(rec *results.Record) *runEvidence {
 	for phase, o := range r.Operations {
 		if o.Name == results.OpSend && o.Group == "" && !phase.Warmup && phase.Length() > 0 {
 			byName[phase.Name] = &phaseEvidence{
-				Phase: phase, run: r, sends: *o, nodes: map[string]*nodeEvidence{}, connections: map[string]results.Connections{},
-				replicationLag: means{}, lateness: means{}, deliveries: map[deliveryKey]results.DeliveryTimes{},
-				groups: map[string]results.GroupTopology{}, rejections: map[string]int64{},
+				Phase:          phase,
+				run:            r,
+				sends:          *o,
+				nodes:          map[string]*nodeEvidence{},
+				connections:    map[string]results.Connections{},
+				replicationLag: means{},
+				lateness:       means{},
+				deliveries:     map[deliveryKey]results.DeliveryTimes{},
+				groups:         map[string]results.GroupTopology{},
+				rejections:     map[string]int64{},
 			}
 			r.phases = append(r.phases, byName[phase.Name])
 		}

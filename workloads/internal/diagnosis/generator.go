@@ -42,8 +42,12 @@ func (p *phaseEvidence) generatorFindings() (all []candidate) {
 	for _, w := range p.windows {
 		sum := byGroup[w.Group]
 		byGroup[w.Group] = results.SendWindow{
-			Max: sum.Max + w.Max, ByTarget: sum.ByTarget + w.ByTarget, ByGenerator: sum.ByGenerator + w.ByGenerator, ByMax: sum.ByMax + w.ByMax,
-			CPU: sum.CPU + w.CPU, CPUs: sum.CPUs + w.CPUs,
+			Max:         sum.Max + w.Max,
+			ByTarget:    sum.ByTarget + w.ByTarget,
+			ByGenerator: sum.ByGenerator + w.ByGenerator,
+			ByMax:       sum.ByMax + w.ByMax,
+			CPU:         sum.CPU + w.CPU,
+			CPUs:        sum.CPUs + w.CPUs,
 		}
 	}
 	for _, group := range sortedKeys(byGroup) {

@@ -339,8 +339,13 @@ type Sum struct {
 // because those rank slowest. ok is false if there are too few samples.
 func (s *Sum) Value(metric string) (v float64, ok bool) {
 	o := results.Operation{
-		Planned: s.Planned, Count: s.Count, Completed: s.Completed, CompletedBytes: s.Bytes, Errors: map[string]int64{"": s.Failed},
-		Rate: results.PerSecond(s.Completed, s.Span), Latency: results.LatencyOfDue(s.Times, s.Failed, metric),
+		Planned:        s.Planned,
+		Count:          s.Count,
+		Completed:      s.Completed,
+		CompletedBytes: s.Bytes,
+		Errors:         map[string]int64{"": s.Failed},
+		Rate:           results.PerSecond(s.Completed, s.Span),
+		Latency:        results.LatencyOfDue(s.Times, s.Failed, metric),
 	}
 	return results.OperationMetric(metric, &o, s.Span)
 }

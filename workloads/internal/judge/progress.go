@@ -124,8 +124,12 @@ type Abort struct {
 // have failed for too long. open returns the unfinished window of a threshold on an operation, or nil.
 func (j *Judge) Abort(open func(threshold int) *Window) Abort {
 	if limit := j.abortAfter; limit > 0 && j.failing.to-j.failing.from >= limit {
-		t := results.Threshold{Expression: "send.errorRate <= 50% per " + limit.String(), Default: true, Aborted: true,
-			Actual: i18n.Percent(j.failing.errorRate())}
+		t := results.Threshold{
+			Expression: "send.errorRate <= 50% per " + limit.String(),
+			Default:    true,
+			Aborted:    true,
+			Actual:     i18n.Percent(j.failing.errorRate()),
+		}
 		return Abort{i18n.Coded("run.outage",
 			"the run was stopped after %s because most sends had failed for %s (limits.abortAfter)", i18n.Tenths(j.now), limit), &t}
 	}

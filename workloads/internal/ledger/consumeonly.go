@@ -47,9 +47,13 @@ func (s *state) consumesOnly() bool { return len(s.accounts) == 0 && len(s.subsc
 // recordDeliveryOfOthers is RecordDelivery for a run without producers. err is the error from payload.IdentityOf.
 func (j *Journal) recordDeliveryOfOthers(v *subscriber, r *driver.Received, id *payload.Identity, err error, at int64) {
 	e := receipt{
-		at: at, sequence: -1, place: location{Offset: r.Offset, Broker: j.brokerIndex(r.Broker), Queue: r.Queue},
-		producer: -1, subscriber: int32(v.index), bytes: int32(len(r.Body)),
-		flags: fromRetryTopic.when(r.Retry) | isCorrupt.when(err != nil && !errors.Is(err, payload.ErrNoIdentity)),
+		at:         at,
+		sequence:   -1,
+		place:      location{Offset: r.Offset, Broker: j.brokerIndex(r.Broker), Queue: r.Queue},
+		producer:   -1,
+		subscriber: int32(v.index),
+		bytes:      int32(len(r.Body)),
+		flags:      fromRetryTopic.when(r.Retry) | isCorrupt.when(err != nil && !errors.Is(err, payload.ErrNoIdentity)),
 	}
 	if err == nil || errors.Is(err, payload.ErrCorrupt) {
 		due := id.Intended
@@ -91,8 +95,14 @@ func (w *worker) recordConsumed(q *queueState, e *receipt) {
 		c.identified = c.identified + boolToInt(from != nil)
 		c.unproven = c.unproven || e.flags.has(isDelayed)
 		w.first = FirstDelivery{
-			Group: v.group, Worker: w.first.Worker, Broker: w.brokers[e.place.Broker], At: e.at, Bytes: int(e.bytes),
-			Latency: time.Duration(e.latencyMicros) * time.Microsecond, Delayed: e.flags.has(isDelayed) && from != nil, Untimed: from == nil,
+			Group:   v.group,
+			Worker:  w.first.Worker,
+			Broker:  w.brokers[e.place.Broker],
+			At:      e.at,
+			Bytes:   int(e.bytes),
+			Latency: time.Duration(e.latencyMicros) * time.Microsecond,
+			Delayed: e.flags.has(isDelayed) && from != nil,
+			Untimed: from == nil,
 		}
 		if w.config.OnFirst != nil {
 			w.config.OnFirst(&w.first)

@@ -89,7 +89,12 @@ func (j *Journal) lockStripe(producer int) *journalStripe {
 
 func newSendEntry(kind sendKind, m *driver.Message) sendEntry {
 	return sendEntry{
-		kind: kind, producer: int32(m.Producer), sequence: m.Sequence, count: int32(m.Messages()), phase: uint8(m.Phase), at: noLocation,
+		kind:     kind,
+		producer: int32(m.Producer),
+		sequence: m.Sequence,
+		count:    int32(m.Messages()),
+		phase:    uint8(m.Phase),
+		at:       noLocation,
 	}
 }
 
@@ -237,10 +242,19 @@ func (j *Journal) addDelivery(v *subscriber, r *driver.Received, id *payload.Ide
 	}
 	s := j.lockStripe(id.Producer)
 	s.receipts = append(s.receipts, receipt{
-		at: at, sequence: id.Sequence, latencyMicros: time.Duration(at - due).Microseconds(),
-		place:    location{Offset: r.Offset, Broker: broker, Queue: r.Queue},
-		producer: int32(id.Producer), subscriber: int32(v.index), bytes: int32(len(r.Body)),
-		flags: flags, phase: id.Phase, priority: r.Priority, key: int64(key), previous: r.Fetch.Previous, gap: r.Fetch.Gap,
+		at:            at,
+		sequence:      id.Sequence,
+		latencyMicros: time.Duration(at - due).Microseconds(),
+		place:         location{Offset: r.Offset, Broker: broker, Queue: r.Queue},
+		producer:      int32(id.Producer),
+		subscriber:    int32(v.index),
+		bytes:         int32(len(r.Body)),
+		flags:         flags,
+		phase:         id.Phase,
+		priority:      r.Priority,
+		key:           int64(key),
+		previous:      r.Fetch.Previous,
+		gap:           r.Fetch.Gap,
 	})
 	s.Unlock()
 }
@@ -252,7 +266,11 @@ func (j *Journal) RecordHandlerFailure(sub int, id payload.Identity, at int64) {
 	s := j.lockStripe(id.Producer)
 	defer s.Unlock()
 	s.receipts = append(s.receipts, receipt{
-		flags: handlerFailed, at: at, producer: int32(id.Producer), sequence: id.Sequence, subscriber: int32(sub),
+		flags:      handlerFailed,
+		at:         at,
+		producer:   int32(id.Producer),
+		sequence:   id.Sequence,
+		subscriber: int32(sub),
 	})
 }
 

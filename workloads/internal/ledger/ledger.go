@@ -172,8 +172,15 @@ func newSubscribers(groups []Group) (all []*subscriber, byGroup [][]int) {
 	for i, g := range groups {
 		for m := range max(1, g.Members) {
 			v := &subscriber{
-				groupName: g.Name, topic: g.Topic, member: -1, filterUnknown: g.SQL != "" && g.Match == nil,
-				index: len(all), group: i, match: g.Match, invisibleTime: g.InvisibleTime, heldBack: heldBack{byStep: map[int64]int64{}},
+				groupName:     g.Name,
+				topic:         g.Topic,
+				member:        -1,
+				filterUnknown: g.SQL != "" && g.Match == nil,
+				index:         len(all),
+				group:         i,
+				match:         g.Match,
+				invisibleTime: g.InvisibleTime,
+				heldBack:      heldBack{byStep: map[int64]int64{}},
 			}
 			if g.Members > 0 {
 				v.member = int64(m)
@@ -195,8 +202,11 @@ func newSubscribers(groups []Group) (all []*subscriber, byGroup [][]int) {
 func (l *Ledger) addAccount(p *Producer) {
 	n := len(l.config.Producers)
 	a := &account{
-		producer: int64(len(l.accounts)), complete: len(l.generators) == 1, topic: l.ringsOf(p.Topic),
-		locations: newLocationTable(max(64, recentLocations/n), max(1024, maxLocations/n)), transactional: p.Transactional,
+		producer:      int64(len(l.accounts)),
+		complete:      len(l.generators) == 1,
+		topic:         l.ringsOf(p.Topic),
+		locations:     newLocationTable(max(64, recentLocations/n), max(1024, maxLocations/n)),
+		transactional: p.Transactional,
 	}
 	for i, v := range l.subscribers {
 		if v.topic != p.Topic {
@@ -205,8 +215,14 @@ func (l *Ledger) addAccount(p *Producer) {
 		}
 		a.subIndex = append(a.subIndex, len(a.subs))
 		a.subs = append(a.subs, subscription{
-			subscriberIndex: int64(i), account: a, subscriber: v, filterUnknown: v.filterUnknown, highest: -1,
-			early: map[int64]earlyDelivery{}, undecided: map[int64]int64{}, furtherRetries: map[int64]int{},
+			subscriberIndex: int64(i),
+			account:         a,
+			subscriber:      v,
+			filterUnknown:   v.filterUnknown,
+			highest:         -1,
+			early:           map[int64]earlyDelivery{},
+			undecided:       map[int64]int64{},
+			furtherRetries:  map[int64]int{},
 		})
 		a.filtered = a.filtered || v.hasFilter()
 		if perKey := v.messagesPerKey(p); l.config.Ordered && !p.Unordered && perKey != 1 {

@@ -132,7 +132,9 @@ func (l *Ledger) addRing(t *topicRings, at location) *offsetRing {
 		shift := min(l.ringShift, ringShift(t.rings.used)) // existing topics may have more queues than planned
 		return &offsetRing{
 			topicQueue: topicQueue{Topic: t.name, Broker: l.brokers[at.Broker], Queue: int64(at.Queue)},
-			slots:      make([]atomic.Uint64, 1<<shift), shift: shift, firstLap: at.Offset>>shift - laps/2,
+			slots:      make([]atomic.Uint64, 1<<shift),
+			shift:      shift,
+			firstLap:   at.Offset>>shift - laps/2,
 		}
 	})
 }
@@ -182,7 +184,13 @@ func (l *Ledger) observation(producer, seq int64, at location) results.Observati
 
 func violation(kind, group string, o results.Observation) results.Violation {
 	return results.Violation{
-		Kind: kind, Group: group, Producer: o.Producer, Sequence: o.Sequence, Broker: o.Broker, Queue: o.Queue, Offset: o.Offset,
+		Kind:     kind,
+		Group:    group,
+		Producer: o.Producer,
+		Sequence: o.Sequence,
+		Broker:   o.Broker,
+		Queue:    o.Queue,
+		Offset:   o.Offset,
 	}
 }
 

@@ -23,7 +23,11 @@ func (l *Ledger) addQueue(v *subscriber, broker, number int32, retry bool) *queu
 	defer v.Unlock()
 	return v.queueTable.getOrAdd(tableKey(broker, number, retry), func() *queueState {
 		q := &queueState{
-			position: -1, broker: l.brokers[broker], id: int64(number), retry: retry, highest: -1,
+			position: -1,
+			broker:   l.brokers[broker],
+			id:       int64(number),
+			retry:    retry,
+			highest:  -1,
 		}
 		if v.rebalanceUntil > l.now {
 			q.openWindow(v.event, -1, v.rebalanceUntil)

@@ -58,8 +58,15 @@ const thresholdsInterval = 3 * time.Second
 
 func newCollector(generators fleet, c *clock.Run, end *ending, j *judge.Judge, s *samplers, out *output) *collector {
 	return &collector{
-		generators: generators, clock: c, end: end, judge: j, samplers: s, out: out,
-		declined: make(chan *observation.Declined, 1), quit: make(chan struct{}), mu: newLock(),
+		generators: generators,
+		clock:      c,
+		end:        end,
+		judge:      j,
+		samplers:   s,
+		out:        out,
+		declined:   make(chan *observation.Declined, 1),
+		quit:       make(chan struct{}),
+		mu:         newLock(),
 	}
 }
 

@@ -62,26 +62,49 @@ type coordinator struct {
 func newCoordinator(cfg Config, l *layout.Layout, generators fleet) *coordinator {
 	c := clock.NewRun(cfg.Clock, cfg.Plan)
 	co := &coordinator{
-		cfg: cfg, plan: cfg.Plan, layout: l, log: cfg.Log, clock: c, admin: newAdmin(cfg.Admin), protocol: protocolOf(cfg.Driver),
-		generators: generators, setupBegan: c.Now(), live: new(liveLog), end: &ending{clock: c}, clientsClosed: make(chan struct{}),
-		deadLetters: deadLetterPoll{reading: newLock()},
+		cfg:           cfg,
+		plan:          cfg.Plan,
+		layout:        l,
+		log:           cfg.Log,
+		clock:         c,
+		admin:         newAdmin(cfg.Admin),
+		protocol:      protocolOf(cfg.Driver),
+		generators:    generators,
+		setupBegan:    c.Now(),
+		live:          new(liveLog),
+		end:           &ending{clock: c},
+		clientsClosed: make(chan struct{}),
+		deadLetters:   deadLetterPoll{reading: newLock()},
 	}
 	for _, id := range cfg.EarlierRuns {
 		co.earlierRuns = append(co.earlierRuns, layout.Hash(id))
 	}
 	out := newOutput(cfg, c, co.end)
 	samplers := &samplers{
-		lag: newLagPoller(co.admin.lag, l), slaves: newReplicaPoller(co.admin.replication, c, replicaInterval(cfg.Plan, cfg.External)),
-		live: co.live, nodes: cfg.Nodes, nodeStates: cfg.NodeStates, target: cfg.Sampler,
+		lag:        newLagPoller(co.admin.lag, l),
+		slaves:     newReplicaPoller(co.admin.replication, c, replicaInterval(cfg.Plan, cfg.External)),
+		live:       co.live,
+		nodes:      cfg.Nodes,
+		nodeStates: cfg.NodeStates,
+		target:     cfg.Sampler,
 	}
 	co.collector = newCollector(generators, c, co.end, judge.New(cfg.Plan, cfg.AbortAfter), samplers, out)
 	for i := range cfg.Plan.Consumers {
 		spec := &cfg.Plan.Consumers[i]
 		co.groups = append(co.groups, &consumerGroup{
-			layout: l, clock: c, log: cfg.Log, admin: co.admin.groups, protocol: co.protocol,
-			generators: generators, collector: co.collector, end: co.end,
-			index: i, spec: spec, topics: l.Topics[spec.Topic], changing: newLock(),
-			sharing: groupSharing{consumable: slices.Contains(cfg.SharedGroups, spec.Name)},
+			layout:     l,
+			clock:      c,
+			log:        cfg.Log,
+			admin:      co.admin.groups,
+			protocol:   co.protocol,
+			generators: generators,
+			collector:  co.collector,
+			end:        co.end,
+			index:      i,
+			spec:       spec,
+			topics:     l.Topics[spec.Topic],
+			changing:   newLock(),
+			sharing:    groupSharing{consumable: slices.Contains(cfg.SharedGroups, spec.Name)},
 		})
 	}
 	samplers.groups = co.groups

@@ -56,7 +56,10 @@ func (co *coordinator) abortOnNodeExit(exit profiles.Exit) {
 	at := exit.At.Sub(co.clock.Start)
 	co.live.markDown(exit.Node.Name)
 	co.nodeDeath = &results.Fault{
-		Action: results.Died, Target: exit.Node.Name, AtMillis: max(0, at.Milliseconds()), Gap: map[string]int64{},
+		Action:   results.Died,
+		Target:   exit.Node.Name,
+		AtMillis: max(0, at.Milliseconds()),
+		Gap:      map[string]int64{},
 	}
 	co.end.abort(i18n.Coded("node.died",
 		"%s died %s into the run (%s): its log is %s; the results up to then are kept",

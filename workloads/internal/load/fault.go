@@ -205,9 +205,15 @@ func (co *coordinator) injectFault(ctx context.Context, f *faults.Fault, target 
 		stop()
 		co.live.endFault(live)
 		result := results.Fault{
-			Action: string(f.Action), Target: f.Target, AtMillis: effect.At.Sub(co.clock.Start).Milliseconds(), Gap: map[string]int64{},
-			Node: target.Name, Broker: target.Broker, Role: target.Role, ForMillis: f.For.Milliseconds(),
-			Ready: target.InSyncSlaves,
+			Action:    string(f.Action),
+			Target:    f.Target,
+			AtMillis:  effect.At.Sub(co.clock.Start).Milliseconds(),
+			Gap:       map[string]int64{},
+			Node:      target.Name,
+			Broker:    target.Broker,
+			Role:      target.Role,
+			ForMillis: f.For.Milliseconds(),
+			Ready:     target.InSyncSlaves,
 		}
 		effect.qualify(&result, lasted)
 		if err != nil {
@@ -334,7 +340,10 @@ func (co *coordinator) chooseTarget(ctx context.Context, f *faults.Fault) (failo
 
 func (co *coordinator) newFaultMonitor() *failover.Monitor {
 	c := failover.Config{
-		Now: co.clock.Now, Nodes: co.cfg.Nodes, Prober: co.admin.prober, ProbeTopic: co.layout.Name(probeTopic),
+		Now:        co.clock.Now,
+		Nodes:      co.cfg.Nodes,
+		Prober:     co.admin.prober,
+		ProbeTopic: co.layout.Name(probeTopic),
 		SkipProbes: co.plan.SkipFaultProbes,
 	}
 	for _, t := range co.plan.Topics {
@@ -342,8 +351,12 @@ func (co *coordinator) newFaultMonitor() *failover.Monitor {
 	}
 	c.OnLeader = func(address string) {
 		node := co.nodeName(address)
-		co.live.addObserved(results.LiveEvent{AtMillis: co.clock.Elapsed().Milliseconds(), Kind: results.LiveElected, Subject: node,
-			Message: i18n.Coded("live.leader", "%s is the new controller leader", node)})
+		co.live.addObserved(results.LiveEvent{
+			AtMillis: co.clock.Elapsed().Milliseconds(),
+			Kind:     results.LiveElected,
+			Subject:  node,
+			Message:  i18n.Coded("live.leader", "%s is the new controller leader", node),
+		})
 	}
 	c.TrackLocations = func(on bool) {
 		// The call fails only if the load has stopped or a generator has died, and a dead generator stops the load.

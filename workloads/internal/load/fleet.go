@@ -101,7 +101,9 @@ func (f fleet) pull(request observation.Request, died func(*link, error)) (round
 	}
 	for _, g := range f {
 		g.next = observation.Request{
-			At: request.At, Tallies: g.next.Tallies || request.Tallies, EndsInterval: g.next.EndsInterval || request.EndsInterval,
+			At:           request.At,
+			Tallies:      g.next.Tallies || request.Tallies,
+			EndsInterval: g.next.EndsInterval || request.EndsInterval,
 		}
 		if g.owed == nil && !g.dead && !stale {
 			owed := make(chan reportResult, 1)

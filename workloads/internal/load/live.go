@@ -49,7 +49,10 @@ func (l *liveLog) addObserved(events ...results.LiveEvent) {
 // announce reports what an event of the workload has done.
 func (co *coordinator) announce(ev results.Event, text i18n.Message) {
 	live := results.LiveEvent{
-		AtMillis: co.clock.Elapsed().Milliseconds(), Kind: results.LiveAction, Action: ev.What, Subject: ev.Group + ev.Target,
+		AtMillis: co.clock.Elapsed().Milliseconds(),
+		Kind:     results.LiveAction,
+		Action:   ev.What,
+		Subject:  ev.Group + ev.Target,
 	}
 	subject := i18n.Message{Text: ev.Group}
 	if ev.Target != "" {
@@ -85,7 +88,11 @@ func (l *liveLog) undoFault(f *liveFault, at time.Duration) {
 		text = i18n.Coded("fault.allRecovered", "%s are back", i18n.Term(f.node))
 	}
 	l.events = append(l.events, results.LiveEvent{
-		AtMillis: at.Milliseconds(), Kind: results.LiveUndone, Action: f.action, Subject: f.node, Message: text,
+		AtMillis: at.Milliseconds(),
+		Kind:     results.LiveUndone,
+		Action:   f.action,
+		Subject:  f.node,
+		Message:  text,
 	})
 }
 

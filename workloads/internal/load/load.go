@@ -188,14 +188,27 @@ func (c *Config) complete() (*layout.Layout, error) {
 	c.EndLoad = cmp.Or(c.EndLoad, context.Background())
 	_, pops := c.Driver.(driver.Popper)
 	return layout.New(layout.Config{
-		Plan: c.Plan, RunID: c.RunID, Namespace: c.Namespace, Isolate: c.Isolate, ClientOnly: c.ClientOnly, Proxied: c.Proxied,
-		Broker: c.Broker, CompileSQL: c.CompileSQL, Generators: max(1, len(c.Generators), c.Shard.Of), AlwaysPops: pops,
+		Plan:       c.Plan,
+		RunID:      c.RunID,
+		Namespace:  c.Namespace,
+		Isolate:    c.Isolate,
+		ClientOnly: c.ClientOnly,
+		Proxied:    c.Proxied,
+		Broker:     c.Broker,
+		CompileSQL: c.CompileSQL,
+		Generators: max(1, len(c.Generators), c.Shard.Of),
+		AlwaysPops: pops,
 	}), nil
 }
 
 func (c *Config) newGenerator(l *layout.Layout) *generator.Generator {
 	return generator.New(generator.Config{
-		Layout: l, Index: c.Shard.Index, Driver: c.Driver, Protocol: protocolOf(c.Driver), Clock: c.Clock, Log: c.Log,
+		Layout:   l,
+		Index:    c.Shard.Index,
+		Driver:   c.Driver,
+		Protocol: protocolOf(c.Driver),
+		Clock:    c.Clock,
+		Log:      c.Log,
 	})
 }
 

@@ -44,8 +44,14 @@ type output struct {
 
 func newOutput(cfg Config, c *clock.Run, end *ending) *output {
 	return &output{
-		sink: cfg.Out, progress: cfg.Progress, notice: cfg.Notice, ledgerPath: cfg.Ledger,
-		clock: c, end: end, disk: spool.New(maxSpooled), display: spool.New(maxSpooled),
+		sink:       cfg.Out,
+		progress:   cfg.Progress,
+		notice:     cfg.Notice,
+		ledgerPath: cfg.Ledger,
+		clock:      c,
+		end:        end,
+		disk:       spool.New(maxSpooled),
+		display:    spool.New(maxSpooled),
 	}
 }
 

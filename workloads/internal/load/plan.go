@@ -79,8 +79,15 @@ func metricPrefixes(plan *workloads.Plan, d results.MetricDef) (all []string) {
 // Workload returns what identifies a plan in the record of its run. set has the values of --set.
 func Workload(p *workloads.Plan, set []string) results.Workload {
 	return results.Workload{
-		Name: p.Name, File: p.File, SHA256: p.SHA256, FilesSHA256: p.FilesSHA256, Seed: p.Seed,
-		Set: append([]string{}, set...), LeftOut: p.LeftOut, Text: p.Text, Drill: p.Drill,
+		Name:        p.Name,
+		File:        p.File,
+		SHA256:      p.SHA256,
+		FilesSHA256: p.FilesSHA256,
+		Seed:        p.Seed,
+		Set:         append([]string{}, set...),
+		LeftOut:     p.LeftOut,
+		Text:        p.Text,
+		Drill:       p.Drill,
 	}
 }
 

@@ -49,7 +49,10 @@ type probeSchedule struct {
 // inspectBrokers returns the state of the target after the load. unreachable is as in judge.EndState.
 func (co *coordinator) inspectBrokers(ctx context.Context, unreachable bool) judge.EndState {
 	end := judge.EndState{
-		Down: co.events.down, LeftDown: co.events.leftDown, Unrouted: co.route.absentBrokers(), Unreachable: unreachable,
+		Down:        co.events.down,
+		LeftDown:    co.events.leftDown,
+		Unrouted:    co.route.absentBrokers(),
+		Unreachable: unreachable,
 	}
 	if co.nodeDeath != nil {
 		end.Down = append(end.Down, co.nodeDeath.Target)
@@ -157,9 +160,16 @@ func (co *coordinator) sendProbes(ctx context.Context, group int, schedule probe
 	}
 
 	producer, err := co.cfg.Driver.NewProducer(ctx, driver.ProducerConfig{
-		Group: co.layout.ProducerGroup(p), Instance: "probe-" + p.Name + co.layout.RunMark(), Topic: topic,
-		MaxInFlight: maxProbesInFlight, Timeout: p.Timeout, DelayLevels: co.layout.DelayLevels, Transaction: p.Transaction.Enabled(),
-		MaxSend: p.LargestSend(), Compression: p.Compression, CompressFrom: p.CompressFrom,
+		Group:        co.layout.ProducerGroup(p),
+		Instance:     "probe-" + p.Name + co.layout.RunMark(),
+		Topic:        topic,
+		MaxInFlight:  maxProbesInFlight,
+		Timeout:      p.Timeout,
+		DelayLevels:  co.layout.DelayLevels,
+		Transaction:  p.Transaction.Enabled(),
+		MaxSend:      p.LargestSend(),
+		Compression:  p.Compression,
+		CompressFrom: p.CompressFrom,
 		Done: func(m *driver.Message, r driver.Result) {
 			record(r)
 			if r.Outcome == driver.Acked && co.clock.Since(m.Called) < timeout/10 {

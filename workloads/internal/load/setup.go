@@ -153,9 +153,13 @@ func (co *coordinator) prepareGenerators(ctx context.Context) error {
 		return err
 	}
 	cfg := accounting.Config{
-		Layout: co.layout, Timeline: co.clock.Timeline, Protocol: co.protocol, Errors: &co.collector.errors,
-		ClockUncertainty: co.generators.clockUncertainty(), Unknown: co.unknownTiming(),
-		OmitLogs: co.cfg.Out == nil && co.cfg.Progress == nil,
+		Layout:           co.layout,
+		Timeline:         co.clock.Timeline,
+		Protocol:         co.protocol,
+		Errors:           &co.collector.errors,
+		ClockUncertainty: co.generators.clockUncertainty(),
+		Unknown:          co.unknownTiming(),
+		OmitLogs:         co.cfg.Out == nil && co.cfg.Progress == nil,
 	}
 	cfg.EarlyTolerance = co.targetClock.tolerance + cfg.ClockUncertainty
 	if cfg.Unknown.DelayLevels || cfg.Unknown.Clock {
@@ -224,8 +228,13 @@ func (co *coordinator) createGroup(ctx context.Context, g *consumerGroup) error 
 	c := g.spec
 	name := g.name()
 	exists, err := co.admin.provisioner.CreateGroup(ctx, driver.GroupConfig{
-		Name: name, RetryMax: c.MaxReconsume, Broadcast: c.Broadcast, Orderly: c.Mode == workloads.Orderly,
-		Topics: co.layout.Topics[c.Topic].Names, Tags: c.Tags, SQL: c.SQL,
+		Name:      name,
+		RetryMax:  c.MaxReconsume,
+		Broadcast: c.Broadcast,
+		Orderly:   c.Mode == workloads.Orderly,
+		Topics:    co.layout.Topics[c.Topic].Names,
+		Tags:      c.Tags,
+		SQL:       c.SQL,
 	})
 	if !exists {
 		co.created.groups = append(co.created.groups, name)

@@ -48,8 +48,12 @@ func (co *coordinator) announceTopology(ctx context.Context) error {
 
 func (g *consumerGroup) describe(members int) results.GroupTopology {
 	return results.GroupTopology{
-		Name: g.spec.Name, Topic: g.spec.Topic, Members: members, Threads: max(1, g.spec.Threads),
-		Exclusive: !g.spec.Broadcast && !g.layout.Pops(g.spec), Serial: g.spec.Mode == workloads.Orderly,
+		Name:      g.spec.Name,
+		Topic:     g.spec.Topic,
+		Members:   members,
+		Threads:   max(1, g.spec.Threads),
+		Exclusive: !g.spec.Broadcast && !g.layout.Pops(g.spec),
+		Serial:    g.spec.Mode == workloads.Orderly,
 	}
 }
 

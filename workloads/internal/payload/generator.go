@@ -62,8 +62,13 @@ func NewGenerator(plan *workloads.Plan, g int) *Generator {
 		root:       random.NewStream(plan.Seed, random.PurposeMessages, uint64(g)),
 		attributes: random.NewStream(plan.Seed, random.PurposeAttributes, uint64(g)),
 		draws:      random.NewStream(plan.Seed, random.PurposeRecords, uint64(g)),
-		group:      *p, batch: int64(max(1, p.Batch)), count: int64(max(1, p.Count)),
-		size: random.NewDist(p.Size), key: newKeyChooser(p.Keys), after: random.NewDist(p.Delay.After), priority: random.NewPicker(p.Priority),
+		group:      *p,
+		batch:      int64(max(1, p.Batch)),
+		count:      int64(max(1, p.Count)),
+		size:       random.NewDist(p.Size),
+		key:        newKeyChooser(p.Keys),
+		after:      random.NewDist(p.Delay.After),
+		priority:   random.NewPicker(p.Priority),
 	}
 	gen.tags, gen.tag = pickerOfTags(p.Tags)
 	for _, q := range p.Properties {

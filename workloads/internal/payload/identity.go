@@ -203,11 +203,16 @@ func decodeIdentity(raw []byte, sum uint32, content []byte) (Identity, error) {
 		Producer: int(producer & (1<<producerBits - 1)),
 		Sequence: int64(sequence & (1<<sequenceBits - 1)),
 		Intended: int64(binary.BigEndian.Uint64(raw[offIntended:])),
-		Due:      int64(due & dueMask), Phase: uint8(due >> phaseShift), Hidden: due&flagHidden != 0,
+		Due:      int64(due & dueMask),
+		Phase:    uint8(due >> phaseShift),
+		Hidden:   due&flagHidden != 0,
 		Seal: Seal{
-			isSet: due&flagSealed != 0, hasGroup: due&flagGroup != 0,
-			hasPriority: due&flagPriority != 0, priority: uint8(due >> priorityShift),
-			labels: uint8(producer >> producerBits), all: uint32(sequence >> sequenceBits),
+			isSet:       due&flagSealed != 0,
+			hasGroup:    due&flagGroup != 0,
+			hasPriority: due&flagPriority != 0,
+			priority:    uint8(due >> priorityShift),
+			labels:      uint8(producer >> producerBits),
+			all:         uint32(sequence >> sequenceBits),
 		},
 	}
 	if crc32.Checksum(content, castagnoli) != binary.BigEndian.Uint32(raw[offContent:]) {
@@ -231,8 +236,12 @@ func isJSON(body []byte) bool { return bytes.HasPrefix(body, []byte(IdentityJSON
 // StampMessage stamps each message of m. levels is as DelayLevels returns it.
 func StampMessage(m *driver.Message, run uint64, levels []time.Duration) {
 	id := Identity{
-		Run: run, Producer: m.Producer, Sequence: m.Sequence, Intended: m.Intended.UnixNano(), Hidden: m.RollsBack(),
-		Phase: uint8(m.Phase),
+		Run:      run,
+		Producer: m.Producer,
+		Sequence: m.Sequence,
+		Intended: m.Intended.UnixNano(),
+		Hidden:   m.RollsBack(),
+		Phase:    uint8(m.Phase),
 	}
 	if due := DueTime(m, levels); !due.IsZero() {
 		id.Due = due.UnixMilli()

@@ -88,7 +88,9 @@ func (p *Processor) relay(r *remoting.Request, fields protocol.Fields, body []by
 	ctx, cancel := context.WithTimeout(context.Background(), relayTimeout)
 	defer cancel()
 	reply, err := c.Conn.Invoke(ctx, &protocol.Command{
-		Code: r.Code, Fields: fields.Unsigned(), Body: body,
+		Code:   r.Code,
+		Fields: fields.Unsigned(),
+		Body:   body,
 	})
 	switch {
 	case errors.Is(err, remoting.ErrTimeout):
@@ -145,8 +147,10 @@ func fetchConsumerStatus(conn *remoting.Conn, topic, group string) (map[protocol
 // consumers instead.
 func (p *Processor) resetOffset(r *remoting.Request, h *protocol.ResetOffsetRequestHeader) {
 	q := resetQuery{
-		k: protocol.TopicGroup{Topic: h.Topic, Group: h.Group}, time: h.Timestamp,
-		queue: h.QueueID.Or(-1), offset: h.Offset.Or(-1),
+		k:      protocol.TopicGroup{Topic: h.Topic, Group: h.Group},
+		time:   h.Timestamp,
+		queue:  h.QueueID.Or(-1),
+		offset: h.Offset.Or(-1),
 	}
 	server := p.Config.Get().UseServerSideResetOffset
 	if !server {
@@ -265,7 +269,10 @@ func resetForC(body *protocol.ResetOffsetBody) *protocol.ResetOffsetBodyForC {
 	list := &protocol.ResetOffsetBodyForC{}
 	for q, at := range body.OffsetTable {
 		list.OffsetTable = append(list.OffsetTable, protocol.MessageQueueForC{
-			Topic: q.Topic, BrokerName: q.BrokerName, QueueID: q.QueueID, Offset: at,
+			Topic:      q.Topic,
+			BrokerName: q.BrokerName,
+			QueueID:    q.QueueID,
+			Offset:     at,
 		})
 	}
 	return list

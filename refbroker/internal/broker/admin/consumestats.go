@@ -125,7 +125,9 @@ func (p *Processor) consumeTimeSpan(r *remoting.Request, h *protocol.QueryConsum
 		q := p.messageQueue(t, id)
 		end := p.Store.MaxOffset(k.Topic, id)
 		span := protocol.QueueTimeSpan{
-			MessageQueue: &q, MinTimeStamp: p.Store.EarliestTime(k.Topic, id), MaxTimeStamp: p.Store.StoreTimeAt(k.Topic, id, end-1),
+			MessageQueue: &q,
+			MinTimeStamp: p.Store.EarliestTime(k.Topic, id),
+			MaxTimeStamp: p.Store.StoreTimeAt(k.Topic, id, end-1),
 		}
 		at := p.Offsets.Query(k, id)
 		span.ConsumeTimeStamp = span.MinTimeStamp
@@ -200,7 +202,9 @@ func (p *Processor) consumeQueue(r *remoting.Request, h *protocol.QueryConsumeQu
 		return
 	}
 	body := protocol.ConsumeQueueBody{
-		MaxQueueIndex: end, MinQueueIndex: p.Store.MinOffset(topic, queue), QueueData: []protocol.ConsumeQueueData{},
+		MaxQueueIndex: end,
+		MinQueueIndex: p.Store.MinOffset(topic, queue),
+		QueueData:     []protocol.ConsumeQueueData{},
 	}
 	var filter store.Filter
 	if group := h.ConsumerGroup; group != "" {
@@ -237,8 +241,10 @@ func describeUnit(u *store.Unit) protocol.ConsumeQueueData {
 		return d
 	}
 	d.ExtendDataJSON = string(protocol.Marshal(&extendData{
-		FilterBitMap: u.Ext.BitMap, MsgStoreTime: u.Ext.StoreTime,
-		Size: store.ExtHeaderSize + len(u.Ext.BitMap), TagsCode: u.Ext.Tags,
+		FilterBitMap: u.Ext.BitMap,
+		MsgStoreTime: u.Ext.StoreTime,
+		Size:         store.ExtHeaderSize + len(u.Ext.BitMap),
+		TagsCode:     u.Ext.Tags,
 	}))
 	d.BitMap = bitString(u.Ext.BitMap)
 	return d

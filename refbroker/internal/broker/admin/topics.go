@@ -236,7 +236,10 @@ func (p *Processor) allTopics(r *remoting.Request, h *protocol.GetAllTopicConfig
 		resp.Header = &protocol.GetAllTopicConfigResponseHeader{TotalNum: int32(len(all))}
 	}
 	r.Reply(resp.WithJSON(&protocol.TopicConfigTable{
-		DataVersion: version, TopicConfigTable: page, MappingDataVersion: &mappingVersion, TopicQueueMappingDetailMap: mappings,
+		DataVersion:                version,
+		TopicConfigTable:           page,
+		MappingDataVersion:         &mappingVersion,
+		TopicQueueMappingDetailMap: mappings,
 	}))
 }
 

@@ -78,8 +78,13 @@ func (c *Client) MustCall(code protocol.RequestCode, f protocol.Fields, body any
 // SendHeader returns the header of a send to a queue of a topic.
 func SendHeader(topic string, queue int32, props string) *protocol.SendMessageRequestHeader {
 	return &protocol.SendMessageRequestHeader{
-		ProducerGroup: "P", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4,
-		QueueID: queue, BornTimestamp: time.Now().UnixMilli(), Properties: props,
+		ProducerGroup:         "P",
+		Topic:                 topic,
+		DefaultTopic:          protocol.TopicAutoCreate,
+		DefaultTopicQueueNums: 4,
+		QueueID:               queue,
+		BornTimestamp:         time.Now().UnixMilli(),
+		Properties:            props,
 	}
 }
 
@@ -87,8 +92,11 @@ func SendHeader(topic string, queue int32, props string) *protocol.SendMessageRe
 func (c *Client) TrySend(h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
 	c.T.Helper()
 	return c.Invoke(&protocol.Command{
-		Code: protocol.CodeSendMessageV2, Language: protocol.LanguageGo, Version: protocol.Version,
-		Header: h, Body: []byte(body),
+		Code:     protocol.CodeSendMessageV2,
+		Language: protocol.LanguageGo,
+		Version:  protocol.Version,
+		Header:   h,
+		Body:     []byte(body),
 	})
 }
 
@@ -128,8 +136,14 @@ func (c *Client) SendAll(topic string, bodies ...string) {
 // PullHeader returns the header of a pull with a tag expression. The broker may hold it for wait.
 func PullHeader(group, topic string, queue int32, offset int64, wait time.Duration, expression string) *protocol.PullMessageRequestHeader {
 	h := &protocol.PullMessageRequestHeader{
-		ConsumerGroup: group, Topic: topic, QueueID: queue, QueueOffset: offset, MaxMsgNums: 32,
-		SysFlag: protocol.PullSubscription, Subscription: expression, ExpressionType: protocol.ExpressionTag,
+		ConsumerGroup:  group,
+		Topic:          topic,
+		QueueID:        queue,
+		QueueOffset:    offset,
+		MaxMsgNums:     32,
+		SysFlag:        protocol.PullSubscription,
+		Subscription:   expression,
+		ExpressionType: protocol.ExpressionTag,
 	}
 	if wait > 0 {
 		h.SysFlag |= protocol.PullSuspend
@@ -174,7 +188,10 @@ func DecodePull(t *testing.T, resp *protocol.Command) *PullResult {
 func (c *Client) Pull(h *protocol.PullMessageRequestHeader) *PullResult {
 	c.T.Helper()
 	return DecodePull(c.T, c.Invoke(&protocol.Command{
-		Code: protocol.CodePullMessage, Language: protocol.LanguageGo, Version: protocol.Version, Header: h,
+		Code:     protocol.CodePullMessage,
+		Language: protocol.LanguageGo,
+		Version:  protocol.Version,
+		Header:   h,
 	}))
 }
 

@@ -74,8 +74,14 @@ func (m *Manager) heartbeat(r *remoting.Request) {
 		return
 	}
 	user, _ := r.Fields.Get(protocol.FieldAccessKey)
-	member := Member{ID: data.ClientID, User: strings.Clone(user), Conn: r.Conn, Language: r.Language,
-		Version: r.Version, lastHeartbeat: time.Now()}
+	member := Member{
+		ID:            data.ClientID,
+		User:          strings.Clone(user),
+		Conn:          r.Conn,
+		Language:      r.Language,
+		Version:       r.Version,
+		lastHeartbeat: time.Now(),
+	}
 	changed := data.HeartbeatFingerprint == 0
 	created := false
 	rejection := "" // reported at the end, so that the client stays in its other groups

@@ -92,11 +92,16 @@ const MaxGroupsPerConn = 10_000
 
 func newRegistry(now func() time.Time, notify func(string, []*remoting.Conn)) *Registry {
 	return &Registry{
-		now: now, notify: notify, onGroupEmpty: func(string) {}, consumers: map[string]*consumerGroup{},
-		producers: map[string]map[*remoting.Conn]*Member{}, replies: map[string]*Member{},
-		lastHeartbeat: map[*remoting.Conn]time.Time{}, memberships: map[*remoting.Conn]map[membership]int64{},
-		producing: map[producerID]int{},
-		inline:    map[protocol.TopicGroup]*meta.Subscription{},
+		now:           now,
+		notify:        notify,
+		onGroupEmpty:  func(string) {},
+		consumers:     map[string]*consumerGroup{},
+		producers:     map[string]map[*remoting.Conn]*Member{},
+		replies:       map[string]*Member{},
+		lastHeartbeat: map[*remoting.Conn]time.Time{},
+		memberships:   map[*remoting.Conn]map[membership]int64{},
+		producing:     map[producerID]int{},
+		inline:        map[protocol.TopicGroup]*meta.Subscription{},
 	}
 }
 
@@ -168,8 +173,9 @@ func (t *Registry) register(c Member, data *protocol.ConsumerData, fingerprint i
 	g := t.consumers[data.GroupName]
 	if g == nil {
 		g = &consumerGroup{
-			name: data.GroupName, subscriptions: map[string]*meta.Subscription{},
-			clients: map[*remoting.Conn]*Member{},
+			name:          data.GroupName,
+			subscriptions: map[string]*meta.Subscription{},
+			clients:       map[*remoting.Conn]*Member{},
 		}
 		t.consumers[g.name] = g
 	}
@@ -539,8 +545,11 @@ func (t *Registry) ConsumerConnection(group string) (body protocol.ConsumerConne
 		return body, false
 	}
 	body = protocol.ConsumerConnection{
-		ConnectionSet: describeConnections(g.clients), SubscriptionTable: map[string]protocol.SubscriptionData{},
-		ConsumeType: g.consumeType, MessageModel: g.messageModel, ConsumeFromWhere: g.consumeFromWhere,
+		ConnectionSet:     describeConnections(g.clients),
+		SubscriptionTable: map[string]protocol.SubscriptionData{},
+		ConsumeType:       g.consumeType,
+		MessageModel:      g.messageModel,
+		ConsumeFromWhere:  g.consumeFromWhere,
 	}
 	for topic, s := range g.subscriptions {
 		body.SubscriptionTable[topic] = s.SubscriptionData
@@ -560,7 +569,10 @@ func describeConnections(members map[*remoting.Conn]*Member) []protocol.Connecti
 	all := []protocol.Connection{}
 	for conn, c := range members {
 		all = append(all, protocol.Connection{
-			ClientID: c.ID, ClientAddr: conn.Remote().String(), Language: c.Language, Version: c.Version,
+			ClientID:   c.ID,
+			ClientAddr: conn.Remote().String(),
+			Language:   c.Language,
+			Version:    c.Version,
 		})
 	}
 	slices.SortFunc(all, func(a, b protocol.Connection) int {
@@ -640,7 +652,10 @@ func (t *Registry) ProducerTable() *protocol.ProducerTable {
 	for group, members := range t.producers {
 		for c := range maps.Values(members) {
 			table.Data[group] = append(table.Data[group], protocol.ProducerInfo{
-				ClientID: c.ID, RemoteIP: c.Conn.Remote().String(), Language: c.Language, Version: c.Version,
+				ClientID:            c.ID,
+				RemoteIP:            c.Conn.Remote().String(),
+				Language:            c.Language,
+				Version:             c.Version,
 				LastUpdateTimestamp: c.lastHeartbeat.UnixMilli(),
 			})
 		}

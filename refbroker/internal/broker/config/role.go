@@ -52,10 +52,18 @@ type RoleSettings struct {
 
 func defaultRoleSettings() RoleSettings {
 	return RoleSettings{
-		ControllerHeartbeatTimeout: 10_000, BrokerHeartbeatInterval: 1000, SyncBrokerMetadataPeriod: 5000,
-		BrokerElectionPriority: math.MaxInt32,
-		BrokerNotActiveTimeout: 10_000, SyncBrokerMemberGroupPeriod: 1000, CompatibleWithOldNameSrv: true, TotalReplicas: 1,
-		SlaveSyncInterval: 3000, AskMasterForHaAddress: true, HandOverOnShutdown: true, FenceWithoutControllers: true,
+		ControllerHeartbeatTimeout:  10_000,
+		BrokerHeartbeatInterval:     1000,
+		SyncBrokerMetadataPeriod:    5000,
+		BrokerElectionPriority:      math.MaxInt32,
+		BrokerNotActiveTimeout:      10_000,
+		SyncBrokerMemberGroupPeriod: 1000,
+		CompatibleWithOldNameSrv:    true,
+		TotalReplicas:               1,
+		SlaveSyncInterval:           3000,
+		AskMasterForHaAddress:       true,
+		HandOverOnShutdown:          true,
+		FenceWithoutControllers:     true,
 	}
 }
 

@@ -83,9 +83,14 @@ func New(
 		return nil, err
 	}
 	s := &Service{
-		fs: fs, path: offsetsPath(cfg), log: log, store: messages, count: count,
-		versionStep: max(cfg.DelayOffsetVersionStep, 1), levels: make([]level, len(delays)),
-		version: protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
+		fs:          fs,
+		path:        offsetsPath(cfg),
+		log:         log,
+		store:       messages,
+		count:       count,
+		versionStep: max(cfg.DelayOffsetVersionStep, 1),
+		levels:      make([]level, len(delays)),
+		version:     protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
 	}
 	for i := range s.levels {
 		s.levels[i].delay = delays[i]

@@ -76,9 +76,14 @@ func newConsumerFilters(fs vfs.FS, cfg func() *config.Config, log *slog.Logger) 
 		return nil, err
 	}
 	return &Filters{
-		fs: fs, path: filepath.Join(c.ConfigDir(), consumerFilterFile), log: log, now: time.Now, bloom: bloom,
+		fs:        fs,
+		path:      filepath.Join(c.ConfigDir(), consumerFilterFile),
+		log:       log,
+		now:       time.Now,
+		bloom:     bloom,
 		retention: func() time.Duration { return time.Duration(cfg().FilterDataCleanTimeSpan) * time.Millisecond },
-		topics:    map[string]groupFilters{}, dirty: true,
+		topics:    map[string]groupFilters{},
+		dirty:     true,
 	}, nil
 }
 
@@ -182,7 +187,10 @@ func (t *Filters) registerOne(group string, s *protocol.SubscriptionData) {
 		return
 	}
 	t.set(s.Topic, group, &FilterData{Compiled: compiled, ConsumerFilterData: protocol.ConsumerFilterData{
-		Topic: s.Topic, ConsumerGroup: group, Expression: s.SubString, ExpressionType: s.ExpressionType,
+		Topic:           s.Topic,
+		ConsumerGroup:   group,
+		Expression:      s.SubString,
+		ExpressionType:  s.ExpressionType,
 		ClientVersion:   s.SubVersion,
 		BloomFilterData: &protocol.BloomFilterData{BitNum: t.bloom.Bits, BitPos: t.bloom.Of(group + "#" + s.Topic)},
 	}})

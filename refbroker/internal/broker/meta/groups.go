@@ -41,8 +41,11 @@ const forbidRead int32 = 1 << 0
 
 func newGroups(fs vfs.FS, cfg func() *config.Config, log *slog.Logger) *Groups {
 	g := &Groups{
-		fs: fs, path: filepath.Join(cfg().ConfigDir(), "subscriptionGroup.json"), cfg: cfg,
-		log: log, table: map[string]*protocol.SubscriptionGroupConfig{},
+		fs:        fs,
+		path:      filepath.Join(cfg().ConfigDir(), "subscriptionGroup.json"),
+		cfg:       cfg,
+		log:       log,
+		table:     map[string]*protocol.SubscriptionGroupConfig{},
 		forbidden: map[string]map[string]int32{},
 		version:   protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
 	}

@@ -95,8 +95,10 @@ func (m *RequestModes) SyncFromMaster(f *protocol.MessageRequestModeTable) {
 
 func newRequestModes(fs vfs.FS, cfg *config.Config, log *slog.Logger) *RequestModes {
 	return &RequestModes{
-		fs: fs, path: filepath.Join(cfg.ConfigDir(), "messageRequestMode.json"),
-		log: log, table: map[string]map[string]protocol.MessageRequestMode{},
+		fs:    fs,
+		path:  filepath.Join(cfg.ConfigDir(), "messageRequestMode.json"),
+		log:   log,
+		table: map[string]map[string]protocol.MessageRequestMode{},
 	}
 }
 

@@ -41,7 +41,9 @@ func NewSubscription(d protocol.SubscriptionData) *Subscription {
 // otherwise the expression has tags, separated by ||.
 func ParseSubscription(topic, expression, kind string, now time.Time) *Subscription {
 	d := protocol.SubscriptionData{
-		Topic: topic, SubString: expression, SubVersion: now.UnixMilli(),
+		Topic:          topic,
+		SubString:      expression,
+		SubVersion:     now.UnixMilli(),
 		ExpressionType: cmp.Or(kind, protocol.ExpressionTag),
 	}
 	var inline *FilterData

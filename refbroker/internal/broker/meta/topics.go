@@ -61,9 +61,14 @@ type Topics struct {
 
 func newTopics(fs vfs.FS, cfg func() *config.Config, log *slog.Logger, changed func(names ...string)) *Topics {
 	t := &Topics{
-		fs: fs, path: filepath.Join(cfg().ConfigDir(), "topics.json"), cfg: cfg,
-		onChange: changed, revive: prefixReviveLog + cfg().BrokerClusterName, log: log,
-		table: map[string]*Topic{}, system: map[string]bool{},
+		fs:       fs,
+		path:     filepath.Join(cfg().ConfigDir(), "topics.json"),
+		cfg:      cfg,
+		onChange: changed,
+		revive:   prefixReviveLog + cfg().BrokerClusterName,
+		log:      log,
+		table:    map[string]*Topic{},
+		system:   map[string]bool{},
 		version:  protocol.DataVersion{Timestamp: time.Now().UnixMilli()},
 		mappings: mappingFile{path: filepath.Join(cfg().ConfigDir(), "topicQueueMapping.json")},
 	}
@@ -80,9 +85,11 @@ func newTopic(c protocol.TopicConfig, stat *stats.Topic) *Topic {
 		stat = &stats.Topic{}
 	}
 	return &Topic{
-		TopicConfig: c, Stats: stat,
-		Compacted: c.Attributes["cleanup.policy"] == PolicyCompaction, BatchCQ: c.Attributes["queue.type"] == "BatchCQ",
-		Priority: c.Attributes["message.type"] == "PRIORITY",
+		TopicConfig: c,
+		Stats:       stat,
+		Compacted:   c.Attributes["cleanup.policy"] == PolicyCompaction,
+		BatchCQ:     c.Attributes["queue.type"] == "BatchCQ",
+		Priority:    c.Attributes["message.type"] == "PRIORITY",
 	}
 }
 

@@ -58,9 +58,11 @@ type Registrar struct {
 func NewRegistrar(d Deps) *Registrar {
 	cfg := d.Config.Get()
 	n := &Registrar{
-		Deps: d, resolve: net.DefaultResolver.LookupHost, resolved: map[string][]string{},
-		period:  protocol.Millis(cfg.RegisterNameServerPeriod),
-		timeout: protocol.Millis(max(cfg.RegisterBrokerTimeoutMills, 100)),
+		Deps:     d,
+		resolve:  net.DefaultResolver.LookupHost,
+		resolved: map[string][]string{},
+		period:   protocol.Millis(cfg.RegisterNameServerPeriod),
+		timeout:  protocol.Millis(max(cfg.RegisterBrokerTimeoutMills, 100)),
 	}
 	n.request = n.RegisterCommand
 	n.suspended.Store(true)
@@ -405,7 +407,9 @@ func (n *Registrar) RegisterCommand(names []string) *protocol.Command {
 	table := protocol.RegisterBrokerBody{
 		FilterServerList: []string{},
 		TopicConfigs: protocol.TopicConfigTable{
-			DataVersion: version, TopicConfigTable: all, MappingDataVersion: &protocol.DataVersion{},
+			DataVersion:                version,
+			TopicConfigTable:           all,
+			MappingDataVersion:         &protocol.DataVersion{},
 			TopicQueueMappingDetailMap: map[string]protocol.TopicQueueMappingDetail{},
 			TopicQueueMappingInfoMap:   n.Topics.MappingInfos(all),
 		},
@@ -417,9 +421,15 @@ func (n *Registrar) RegisterCommand(names []string) *protocol.Command {
 		compressed = true
 	}
 	h := &protocol.RegisterBrokerRequestHeader{
-		ClusterName: cfg.BrokerClusterName, BrokerAddr: n.Role.Addr(), BrokerName: cfg.BrokerName, BrokerID: n.Role.BrokerID(),
-		HAServerAddr: n.Role.HAAddr(), EnableActingMaster: protocol.Some(cfg.EnableSlaveActingMaster), ZoneName: cfg.Zone,
-		Compressed: compressed, BodyCRC32: int32(crc32.ChecksumIEEE(body) & 0x7fffffff),
+		ClusterName:        cfg.BrokerClusterName,
+		BrokerAddr:         n.Role.Addr(),
+		BrokerName:         cfg.BrokerName,
+		BrokerID:           n.Role.BrokerID(),
+		HAServerAddr:       n.Role.HAAddr(),
+		EnableActingMaster: protocol.Some(cfg.EnableSlaveActingMaster),
+		ZoneName:           cfg.Zone,
+		Compressed:         compressed,
+		BodyCRC32:          int32(crc32.ChecksumIEEE(body) & 0x7fffffff),
 	}
 	if cfg.EnableSlaveActingMaster {
 		h.HeartbeatTimeoutMillis = protocol.Some(cfg.BrokerNotActiveTimeout)
@@ -431,7 +441,10 @@ func (n *Registrar) RegisterCommand(names []string) *protocol.Command {
 func (n *Registrar) NewCommand(code protocol.RequestCode) *protocol.Command {
 	cfg := n.Config.Get()
 	return protocol.NewRequest(code, &protocol.NamesrvHeartbeatRequestHeader{
-		ClusterName: cfg.BrokerClusterName, BrokerAddr: n.Role.Addr(), BrokerName: cfg.BrokerName, BrokerID: n.Role.BrokerID(),
+		ClusterName: cfg.BrokerClusterName,
+		BrokerAddr:  n.Role.Addr(),
+		BrokerName:  cfg.BrokerName,
+		BrokerID:    n.Role.BrokerID(),
 	})
 }
 

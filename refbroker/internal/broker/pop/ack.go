@@ -177,8 +177,13 @@ func (c *ackCall) decodeTarget() (code protocol.ResponseCode, remark string) {
 	c.info.QueueID = queue
 	c.info.QueueOffset = offset
 	c.ack = protocol.PopAck{
-		BrokerName: c.info.BrokerName, Group: c.key.Group, Topic: c.key.Topic, QueueID: queue,
-		PopTime: c.info.PopTime, StartOffset: c.info.StartOffset, AckOffsets: c.ack.AckOffsets[:0],
+		BrokerName:  c.info.BrokerName,
+		Group:       c.key.Group,
+		Topic:       c.key.Topic,
+		QueueID:     queue,
+		PopTime:     c.info.PopTime,
+		StartOffset: c.info.StartOffset,
+		AckOffsets:  c.ack.AckOffsets[:0],
 	}
 	return protocol.RespSuccess, ""
 }
@@ -290,8 +295,14 @@ func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.Response
 		return protocol.RespSuccess, ""
 	}
 	c.ack = protocol.PopAck{
-		AckOffset: -1, AckOffsets: offsets, BrokerName: broker, Group: c.key.Group, Topic: c.key.Topic, QueueID: a.QueueID,
-		PopTime: a.PopTime, StartOffset: a.StartOffset,
+		AckOffset:   -1,
+		AckOffsets:  offsets,
+		BrokerName:  broker,
+		Group:       c.key.Group,
+		Topic:       c.key.Topic,
+		QueueID:     a.QueueID,
+		PopTime:     a.PopTime,
+		StartOffset: a.StartOffset,
 	}
 	c.writeRecord(a.ReviveQueueID, protocol.ClampMillis(a.PopTime)+protocol.ClampMillis(a.InvisibleTime), protocol.TagPopBatchAck, &c.ack)
 	if a.PopTime >= c.p.Started.UnixMilli() {
@@ -338,9 +349,18 @@ func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
 	}
 	now = max(now, info.PopTime+1) // a pop is identified by its time and its first message, so the new time must differ
 	c.ck = protocol.PopCheckpoint{
-		BrokerName: info.BrokerName, Group: c.key.Group, Topic: c.key.Topic, QueueID: info.QueueID, StartOffset: info.QueueOffset,
-		Num: 1, Diffs: append(c.ck.Diffs[:0], 0), PopTime: now, InvisibleTime: invisible, ReviveTime: now + invisible,
-		LogEnd: c.p.Store.MaxPhysical(), Suspend: h.Suspend,
+		BrokerName:    info.BrokerName,
+		Group:         c.key.Group,
+		Topic:         c.key.Topic,
+		QueueID:       info.QueueID,
+		StartOffset:   info.QueueOffset,
+		Num:           1,
+		Diffs:         append(c.ck.Diffs[:0], 0),
+		PopTime:       now,
+		InvisibleTime: invisible,
+		ReviveTime:    now + invisible,
+		LogEnd:        c.p.Store.MaxPhysical(),
+		Suspend:       h.Suspend,
 	}
 	c.p.Stats.CountCheckpoint(c.key.TopicGroup)
 	c.writeRecord(info.ReviveQueueID, c.ck.Due()-checkpointLead, protocol.TagPopCheckpoint, &c.ck)
@@ -353,7 +373,9 @@ func (c *ackCall) changeInvisible() (protocol.ResponseCode, string) {
 // setChangeResponse puts the message's new times into the response. The client has to acknowledge the message with these times.
 func (c *ackCall) setChangeResponse(popTime, invisible int64) {
 	c.out = &protocol.ChangeInvisibleTimeResponseHeader{
-		PopTime: popTime, InvisibleTime: invisible, ReviveQueueID: c.info.ReviveQueueID,
+		PopTime:       popTime,
+		InvisibleTime: invisible,
+		ReviveQueueID: c.info.ReviveQueueID,
 	}
 }
 

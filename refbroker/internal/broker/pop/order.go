@@ -37,8 +37,13 @@ const orderInfoTTL = 24 * time.Hour
 
 func newOrderInfoTable(fs vfs.FS, cfg *config.Config, exists func(QueueKey) bool, onExpired func(QueueKey)) *orderInfoTable {
 	return &orderInfoTable{
-		fs: fs, path: orderInfoPath(cfg), now: time.Now, exists: exists, onExpired: onExpired,
-		table: map[QueueKey]*protocol.PopOrder{}, timers: map[QueueKey]*time.Timer{},
+		fs:        fs,
+		path:      orderInfoPath(cfg),
+		now:       time.Now,
+		exists:    exists,
+		onExpired: onExpired,
+		table:     map[QueueKey]*protocol.PopOrder{},
+		timers:    map[QueueKey]*time.Timer{},
 	}
 }
 
@@ -72,8 +77,11 @@ func (o *orderInfoTable) recordPop(k QueueKey, h *protocol.PopMessageRequestHead
 	defer o.mu.Unlock()
 	old := o.table[k]
 	p := &protocol.PopOrder{
-		AttemptID: strings.Clone(h.AttemptID), InvisibleTime: h.InvisibleTime, LastConsume: o.now().UnixMilli(),
-		PopTime: popTime, Offsets: slices.Clone(offsets),
+		AttemptID:     strings.Clone(h.AttemptID),
+		InvisibleTime: h.InvisibleTime,
+		LastConsume:   o.now().UnixMilli(),
+		PopTime:       popTime,
+		Offsets:       slices.Clone(offsets),
 	}
 	for i := range p.Offsets[1:] {
 		p.Offsets[i+1] -= p.Offsets[0]

@@ -82,8 +82,12 @@ func (c *peekCall) peekQueue(t *meta.Topic, id int32) {
 	}
 	res := c.body.next()
 	c.p.Store.Get(store.GetQuery{
-		Topic: k.Topic, Queue: id, Offset: at, MaxMessages: c.limit - c.body.messages, MaxBytes: maxResponseBytes,
-		Filter: new(meta.RetryFilter).Restrict(c.p.Groups, nil, k.Topic, k.Group),
+		Topic:       k.Topic,
+		Queue:       id,
+		Offset:      at,
+		MaxMessages: c.limit - c.body.messages,
+		MaxBytes:    maxResponseBytes,
+		Filter:      new(meta.RetryFilter).Restrict(c.p.Groups, nil, k.Topic, k.Group),
 	}, res)
 	if res.Status != store.Found || !c.body.fits(res) {
 		c.body.dropLast()
@@ -111,10 +115,17 @@ func (p *Processor) notification(r *remoting.Request) {
 		return
 	}
 	now := time.Now()
-	c := &notificationCall{r: r, deadline: pollDeadline(now, cmp.Or(h.BornTime, now.UnixMilli()), h.PollTime), probe: messageProbe{
-		p: p, k: protocol.TopicGroup{Topic: t.TopicName, Group: g.GroupName},
-		queue: max(h.QueueID, -1), order: h.Order, attempt: h.AttemptID,
-	}}
+	c := &notificationCall{
+		r:        r,
+		deadline: pollDeadline(now, cmp.Or(h.BornTime, now.UnixMilli()), h.PollTime),
+		probe: messageProbe{
+			p:       p,
+			k:       protocol.TopicGroup{Topic: t.TopicName, Group: g.GroupName},
+			queue:   max(h.QueueID, -1),
+			order:   h.Order,
+			attempt: h.AttemptID,
+		},
+	}
 	c.Wake()
 }
 

@@ -266,8 +266,12 @@ func (c *popCall) initialOffset(k QueueKey, retry int32) int64 {
 // valid offset and reads from there. It returns the offset at which it has read.
 func (c *popCall) read(k QueueKey, at int64, res *store.GetResult) int64 {
 	q := store.GetQuery{
-		Topic: k.Topic, Queue: k.Queue, Offset: at, MaxMessages: int(c.h.MaxMsgNums) - c.body.messages,
-		MaxBytes: maxResponseBytes, Filter: c.retryFilter.Restrict(c.p.Groups, c.selected, k.Topic, k.Group),
+		Topic:       k.Topic,
+		Queue:       k.Queue,
+		Offset:      at,
+		MaxMessages: int(c.h.MaxMsgNums) - c.body.messages,
+		MaxBytes:    maxResponseBytes,
+		Filter:      c.retryFilter.Restrict(c.p.Groups, c.selected, k.Topic, k.Group),
 	}
 	c.p.Store.Get(q, res)
 	switch res.Status {
@@ -313,10 +317,17 @@ func (c *popCall) claimOrdered(k QueueKey, q *queueState, at int64, res *store.G
 func (c *popCall) writeCheckpoint(k QueueKey, at int64, offsets []int64) store.Status {
 	ck := &c.ck
 	*ck = protocol.PopCheckpoint{
-		BrokerName: c.p.Config.Get().BrokerName, Group: k.Group, Topic: k.Topic, QueueID: k.Queue,
-		StartOffset: at, Num: int32(len(offsets)),
-		PopTime: c.out.PopTime, InvisibleTime: c.h.InvisibleTime, ReviveTime: c.out.PopTime + c.h.InvisibleTime, Diffs: ck.Diffs[:0],
-		LogEnd: c.p.Store.MaxPhysical(),
+		BrokerName:    c.p.Config.Get().BrokerName,
+		Group:         k.Group,
+		Topic:         k.Topic,
+		QueueID:       k.Queue,
+		StartOffset:   at,
+		Num:           int32(len(offsets)),
+		PopTime:       c.out.PopTime,
+		InvisibleTime: c.h.InvisibleTime,
+		ReviveTime:    c.out.PopTime + c.h.InvisibleTime,
+		Diffs:         ck.Diffs[:0],
+		LogEnd:        c.p.Store.MaxPhysical(),
 	}
 	for _, offset := range offsets {
 		ck.Diffs = append(ck.Diffs, int32(offset-at))
@@ -340,8 +351,13 @@ func (c *popCall) addToResponse(k QueueKey, at int64, retry int32, res *store.Ge
 		return
 	}
 	info := protocol.PopInfo{
-		StartOffset: at, PopTime: c.out.PopTime, InvisibleTime: c.h.InvisibleTime, ReviveQueueID: c.out.ReviveQueueID,
-		Retry: retry, BrokerName: c.p.Config.Get().BrokerName, QueueID: k.Queue,
+		StartOffset:   at,
+		PopTime:       c.out.PopTime,
+		InvisibleTime: c.h.InvisibleTime,
+		ReviveQueueID: c.out.ReviveQueueID,
+		Retry:         retry,
+		BrokerName:    c.p.Config.Get().BrokerName,
+		QueueID:       k.Queue,
 	}
 	for _, segment := range res.Segments {
 		c.rewriteTopic(segment, &info)

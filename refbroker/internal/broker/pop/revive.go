@@ -441,9 +441,14 @@ func (p *Processor) fetchMessage(ck *protocol.PopCheckpoint, offset int64) (*pro
 	resp, err := p.Client.Invoke(ctx, addr, &protocol.Command{
 		Code: protocol.CodePullMessage,
 		Header: &protocol.PullMessageRequestHeader{
-			ConsumerGroup: fmt.Sprintf("InnerConsumerGroup_%s_%d", p.Config.Get().BrokerName, p.Role.BrokerID()),
-			Topic:         ck.Topic, QueueID: ck.QueueID, QueueOffset: offset, MaxMsgNums: 1,
-			SysFlag: protocol.PullSubscription, Subscription: "*", ExpressionType: protocol.ExpressionTag,
+			ConsumerGroup:  fmt.Sprintf("InnerConsumerGroup_%s_%d", p.Config.Get().BrokerName, p.Role.BrokerID()),
+			Topic:          ck.Topic,
+			QueueID:        ck.QueueID,
+			QueueOffset:    offset,
+			MaxMsgNums:     1,
+			SysFlag:        protocol.PullSubscription,
+			Subscription:   "*",
+			ExpressionType: protocol.ExpressionTag,
 		},
 	})
 	switch {
@@ -523,7 +528,11 @@ func (r *reviveRecord) build(p *Processor, queue int32, due int64, tag string, w
 	props = append(appendReviveKey(props, what), tag...)
 	props = protocol.AppendProperty(props, protocol.PropTimerDeliverMs, protocol.UnsafeString(r.due))
 	r.m = protocol.Message{
-		Topic: p.Topics.ReviveTopic(), QueueID: queue, Body: r.body, BornTimestamp: time.Now().UnixMilli(), BornHost: p.Store.Host(),
+		Topic:         p.Topics.ReviveTopic(),
+		QueueID:       queue,
+		Body:          r.body,
+		BornTimestamp: time.Now().UnixMilli(),
+		BornHost:      p.Store.Host(),
 	}
 	if !p.Role.IsMaster() { // another broker stores the record, with its own timer
 		r.props = props

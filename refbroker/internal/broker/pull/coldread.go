@@ -256,8 +256,11 @@ func (c *coldReads) getInfo(r *remoting.Request) {
 		limits[group+"||adaptive"] = n
 	}
 	r.ReplyJSON(&protocol.ColdReadInfo{
-		RuntimeTable: c.readers, ConfigTable: limits,
-		CgColdReadThreshold: cfg.CgColdReadThreshold, GlobalColdReadThreshold: cfg.GlobalColdReadThreshold, GlobalAcc: c.total,
+		RuntimeTable:            c.readers,
+		ConfigTable:             limits,
+		CgColdReadThreshold:     cfg.CgColdReadThreshold,
+		GlobalColdReadThreshold: cfg.GlobalColdReadThreshold,
+		GlobalAcc:               c.total,
 	})
 }
 

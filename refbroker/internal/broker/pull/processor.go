@@ -46,7 +46,11 @@ type Processor struct {
 func New(d Deps) *Processor {
 	held := newHeldPulls(d.Store, d.Config.Get)
 	return &Processor{d, held, &coldReads{
-		Deps: d, holds: held, readers: map[string]protocol.ColdReads{}, limits: map[string]int64{}, adapted: map[string]int64{},
+		Deps:    d,
+		holds:   held,
+		readers: map[string]protocol.ColdReads{},
+		limits:  map[string]int64{},
+		adapted: map[string]int64{},
 	}}
 }
 

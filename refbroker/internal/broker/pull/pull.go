@@ -294,7 +294,11 @@ func (c *pullCall) read(res *store.GetResult) {
 		c.p.Offsets.Commit(c.key, h.QueueID, h.CommitOffset)
 	}
 	q := store.GetQuery{
-		Topic: c.key.Topic, Queue: h.QueueID, Offset: h.QueueOffset, MaxMessages: int(h.MaxMsgNums), Filter: c.filter,
+		Topic:       c.key.Topic,
+		Queue:       h.QueueID,
+		Offset:      h.QueueOffset,
+		MaxMessages: int(h.MaxMsgNums),
+		Filter:      c.filter,
 	}
 	began := time.Now()
 	c.p.Store.Get(q, res)
@@ -330,8 +334,11 @@ func (c *pullCall) respond(body *pullBody) {
 		code = c.slaveResponseCode(res, code)
 	}
 	c.out = protocol.PullMessageResponseHeader{
-		NextBeginOffset: res.Next, MinOffset: res.Min, MaxOffset: res.Max,
-		TopicSysFlag: c.topic.TopicSysFlag, GroupSysFlag: c.group.GroupSysFlag,
+		NextBeginOffset:      res.Next,
+		MinOffset:            res.Min,
+		MaxOffset:            res.Max,
+		TopicSysFlag:         c.topic.TopicSysFlag,
+		GroupSysFlag:         c.group.GroupSysFlag,
 		SuggestWhichBrokerID: c.suggestBroker(res.SuggestSlave),
 	}
 	if c.part != nil {

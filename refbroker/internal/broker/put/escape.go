@@ -86,7 +86,9 @@ func (w *Writer) SendTo(ctx context.Context, addr string, queue int32, m *protoc
 	h := w.escapeHeader(m)
 	h.QueueID = queue
 	resp, err := w.Client.Invoke(ctx, addr, &protocol.Command{
-		Code: protocol.CodeSendMessageV2, Header: h, Body: m.Body,
+		Code:   protocol.CodeSendMessageV2,
+		Header: h,
+		Body:   m.Body,
 	})
 	if err == nil {
 		err = resp.Err()
@@ -109,8 +111,15 @@ func (w *Writer) escapeHeader(m *protocol.Message) *protocol.SendMessageRequestH
 	}
 	props = string(protocol.AppendProperty([]byte(props), protocol.PropWait, "false"))
 	return &protocol.SendMessageRequestHeader{
-		ProducerGroup: group, Topic: m.Topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4,
-		SysFlag: m.SysFlag, BornTimestamp: m.BornTimestamp, Flag: m.Flag, Properties: props, ReconsumeTimes: m.ReconsumeTimes,
+		ProducerGroup:         group,
+		Topic:                 m.Topic,
+		DefaultTopic:          protocol.TopicAutoCreate,
+		DefaultTopicQueueNums: 4,
+		SysFlag:               m.SysFlag,
+		BornTimestamp:         m.BornTimestamp,
+		Flag:                  m.Flag,
+		Properties:            props,
+		ReconsumeTimes:        m.ReconsumeTimes,
 	}
 }
 

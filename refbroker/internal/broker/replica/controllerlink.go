@@ -190,9 +190,15 @@ func (l *controllerLink) heartbeat(ctx context.Context, conn *remoting.Conn) (ti
 	cfg := r.Config.Get()
 	until := r.lease.BeforeHeartbeat(protocol.Millis(cfg.ControllerHeartbeatTimeout))
 	resp, err := conn.Invoke(ctx, protocol.NewRequest(protocol.CodeBrokerHeartbeat, &protocol.BrokerHeartbeatRequestHeader{
-		ClusterName: cfg.BrokerClusterName, BrokerAddr: r.Role.Addr(), BrokerName: cfg.BrokerName, BrokerID: id,
-		Epoch: r.lastEpoch(), MaxOffset: r.Store.MaxPhysical(), ConfirmOffset: r.ha.ConfirmOffset(),
-		TimeoutMillis: cfg.ControllerHeartbeatTimeout, ElectionPriority: cfg.BrokerElectionPriority,
+		ClusterName:      cfg.BrokerClusterName,
+		BrokerAddr:       r.Role.Addr(),
+		BrokerName:       cfg.BrokerName,
+		BrokerID:         id,
+		Epoch:            r.lastEpoch(),
+		MaxOffset:        r.Store.MaxPhysical(),
+		ConfirmOffset:    r.ha.ConfirmOffset(),
+		TimeoutMillis:    cfg.ControllerHeartbeatTimeout,
+		ElectionPriority: cfg.BrokerElectionPriority,
 	}))
 	if err == nil {
 		err = resp.Err()

@@ -108,8 +108,12 @@ func (r *replicasManager) electSuccessor(ctx context.Context, complete []int64) 
 	for _, id := range complete {
 		var out protocol.MasterInfo
 		_, err = r.callLeader(ctx, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{
-			ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, Designate: true,
-			InvokeTime: time.Now().UnixMilli(), HandoverEpoch: r.lastEpoch(),
+			ClusterName:   cfg.BrokerClusterName,
+			BrokerName:    cfg.BrokerName,
+			BrokerID:      id,
+			Designate:     true,
+			InvokeTime:    time.Now().UnixMilli(),
+			HandoverEpoch: r.lastEpoch(),
 		}, nil, &out)
 		if err == nil && out.MasterBrokerID != r.Identity.ID() {
 			return r.awaitSuccessor(ctx, out.MasterAddress)

@@ -193,8 +193,11 @@ func (c *logCheck) step(ctx context.Context) error {
 	if !isMember && !c.Identity.hasDamagedEnd() {
 		return nil
 	}
-	master := protocol.MasterInfo{MasterAddress: info.MasterAddress, MasterEpoch: info.MasterEpoch,
-		SyncStateSetEpoch: info.SyncStateSetEpoch}
+	master := protocol.MasterInfo{
+		MasterAddress:     info.MasterAddress,
+		MasterEpoch:       info.MasterEpoch,
+		SyncStateSetEpoch: info.SyncStateSetEpoch,
+	}
 	if info.MasterBrokerID != nil {
 		master.MasterBrokerID = *info.MasterBrokerID
 	}
@@ -374,7 +377,10 @@ func (r *replicasManager) checkFormerID(ctx context.Context) error {
 		if member.BrokerAddress == r.Role.Addr() && member.BrokerID < r.Identity.ID() {
 			if cfg := r.Config.Get(); len(info.InSyncReplicas) == 1 && acksNeedTwoCopies(cfg) {
 				_, err := r.callLeader(ctx, protocol.CodeCleanBrokerData, &protocol.CleanControllerBrokerDataRequestHeader{
-					ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerIDs: fmt.Sprint(r.Identity.ID()), CleanLiving: true,
+					ClusterName: cfg.BrokerClusterName,
+					BrokerName:  cfg.BrokerName,
+					BrokerIDs:   fmt.Sprint(r.Identity.ID()),
+					CleanLiving: true,
 				}, nil, nil)
 				return errors.Join(fmt.Errorf("this broker must take its former id %d, the only member of the SyncStateSet", member.BrokerID), err)
 			}

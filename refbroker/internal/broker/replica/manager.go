@@ -203,8 +203,11 @@ func (r *replicasManager) register(ctx context.Context) error {
 	cfg := r.Config.Get()
 	var out protocol.RegisterBrokerToControllerResponseHeader
 	resp, err := r.callLeader(ctx, protocol.CodeControllerRegisterBroker, &protocol.RegisterBrokerToControllerRequestHeader{
-		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: r.Identity.ID(),
-		BrokerAddress: r.Role.Addr(), InvokeTime: time.Now().UnixMilli(),
+		ClusterName:   cfg.BrokerClusterName,
+		BrokerName:    cfg.BrokerName,
+		BrokerID:      r.Identity.ID(),
+		BrokerAddress: r.Role.Addr(),
+		InvokeTime:    time.Now().UnixMilli(),
 	}, nil, &out)
 	if protocol.IsResponseError(err, protocol.RespControllerBrokerNeedToBeRegistered) {
 		if r.Store.MaxPhysical() == 0 && r.lastEpoch() == 0 { // nothing depends on the id; see checkFormerID
@@ -238,7 +241,9 @@ func (r *replicasManager) register(ctx context.Context) error {
 		return r.followOrElect(ctx)
 	}
 	return r.applyRole(&protocol.MasterInfo{
-		MasterBrokerID: out.MasterBrokerID, MasterAddress: out.MasterAddress, MasterEpoch: out.MasterEpoch,
+		MasterBrokerID:    out.MasterBrokerID,
+		MasterAddress:     out.MasterAddress,
+		MasterEpoch:       out.MasterEpoch,
 		SyncStateSetEpoch: out.SyncStateSetEpoch,
 	}, set)
 }
@@ -279,7 +284,10 @@ func (r *replicasManager) applyForID(ctx context.Context) error {
 		}
 	}
 	_, err = r.callLeader(ctx, protocol.CodeControllerApplyBrokerID, &protocol.ApplyBrokerIDRequestHeader{
-		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, CheckCode: code,
+		ClusterName: cfg.BrokerClusterName,
+		BrokerName:  cfg.BrokerName,
+		BrokerID:    id,
+		CheckCode:   code,
 	}, nil, nil)
 	if protocol.IsResponseError(err, protocol.RespControllerBrokerIDInvalid) { // another broker was faster
 		return errors.Join(err, r.Identity.removeApplication())
@@ -316,8 +324,11 @@ func (r *replicasManager) propose(ctx context.Context, id int64, designate bool)
 	cfg := r.Config.Get()
 	var out protocol.MasterInfo
 	resp, err := r.callLeader(ctx, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{
-		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: id, Designate: designate,
-		InvokeTime: time.Now().UnixMilli(),
+		ClusterName: cfg.BrokerClusterName,
+		BrokerName:  cfg.BrokerName,
+		BrokerID:    id,
+		Designate:   designate,
+		InvokeTime:  time.Now().UnixMilli(),
 	}, nil, &out)
 	if err != nil && !protocol.IsResponseError(err, protocol.RespControllerMasterStillExist) {
 		return fmt.Errorf("elect a master: %w", err)
@@ -369,7 +380,9 @@ func (r *replicasManager) fetchMaster(ctx context.Context) (*protocol.MasterInfo
 	}
 	set := decodeSyncStateSet(resp.Body)
 	return &protocol.MasterInfo{
-		MasterBrokerID: out.MasterBrokerID, MasterAddress: out.MasterAddress, MasterEpoch: out.MasterEpoch,
+		MasterBrokerID:    out.MasterBrokerID,
+		MasterAddress:     out.MasterAddress,
+		MasterEpoch:       out.MasterEpoch,
 		SyncStateSetEpoch: set.SyncStateSetEpoch,
 	}, set, nil
 }
@@ -466,8 +479,10 @@ func (r *replicasManager) changeSyncStateSet(want []int64) error {
 func (r *replicasManager) alterSyncStateSet(ctx context.Context, masterEpoch int32, want *protocol.SyncStateSet) (int32, error) {
 	var out protocol.AlterSyncStateSetResponseHeader
 	_, err := r.callLeader(ctx, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequestHeader{
-		BrokerName: r.Config.Get().BrokerName, MasterBrokerID: r.Identity.ID(), MasterEpoch: masterEpoch,
-		InvokeTime: time.Now().UnixMilli(),
+		BrokerName:     r.Config.Get().BrokerName,
+		MasterBrokerID: r.Identity.ID(),
+		MasterEpoch:    masterEpoch,
+		InvokeTime:     time.Now().UnixMilli(),
 	}, protocol.Marshal(want), &out)
 	return out.NewSyncStateSetEpoch, err
 }
@@ -480,8 +495,11 @@ func (r *replicasManager) epochEntries() *protocol.EpochEntryCache {
 		all = append(all, protocol.EpochEntry{Epoch: e.Epoch, StartOffset: e.Start, EndOffset: e.End})
 	}
 	return &protocol.EpochEntryCache{
-		ClusterName: cfg.BrokerClusterName, BrokerName: cfg.BrokerName, BrokerID: r.Identity.ID(),
-		EpochList: all, MaxOffset: r.Store.MaxPhysical(),
+		ClusterName: cfg.BrokerClusterName,
+		BrokerName:  cfg.BrokerName,
+		BrokerID:    r.Identity.ID(),
+		EpochList:   all,
+		MaxOffset:   r.Store.MaxPhysical(),
 	}
 }
 

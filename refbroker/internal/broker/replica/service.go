@@ -88,8 +88,14 @@ func New(d Deps) *Service {
 	s := &Service{node: n, slave: slave, acting: &actingMaster{node: n, slave: slave, wakeup: make(chan struct{}, 1)}}
 	if d.Identity != nil {
 		s.manager = &replicasManager{
-			node: n, lease: d.Role.Lease(), resolved: map[string][]string{}, handoverTimeout: handoverTimeout,
-			wakeup: make(chan struct{}, 1), assigned: make(chan struct{}), fatal: make(chan error, 1), setChanged: make(chan struct{}, 1),
+			node:            n,
+			lease:           d.Role.Lease(),
+			resolved:        map[string][]string{},
+			handoverTimeout: handoverTimeout,
+			wakeup:          make(chan struct{}, 1),
+			assigned:        make(chan struct{}),
+			fatal:           make(chan error, 1),
+			setChanged:      make(chan struct{}, 1),
 		}
 	}
 	return s
@@ -242,9 +248,13 @@ func (s *Service) CheckTopology(timeout time.Duration) error {
 func (s *Service) OpenReplication(listenPort uint16) (_ *ha.Node, err error) {
 	cfg := s.Config.Get()
 	opt := ha.Options{
-		Log: s.Log, FS: s.FS, Network: cfg.Hooks.Network, AutoSwitch: cfg.EnableControllerMode,
-		Settings:    func() *config.Replication { return &s.Config.Get().Replication },
-		OnTruncated: s.onTruncated, BeforeTruncate: s.beforeTruncate,
+		Log:            s.Log,
+		FS:             s.FS,
+		Network:        cfg.Hooks.Network,
+		AutoSwitch:     cfg.EnableControllerMode,
+		Settings:       func() *config.Replication { return &s.Config.Get().Replication },
+		OnTruncated:    s.onTruncated,
+		BeforeTruncate: s.beforeTruncate,
 	}
 	if s.manager != nil {
 		opt.ID = s.manager.Identity.id.Load

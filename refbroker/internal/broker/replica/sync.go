@@ -38,14 +38,16 @@ type configTables struct {
 // fetchConfigs fills t with another broker's topics, groups and request modes.
 func (s *slaveSync) fetchConfigs(ctx context.Context, addr string, t *configTables) error {
 	topics := pagedTable[protocol.TopicConfigTable]{
-		code: protocol.CodeGetAllTopicConfig, hasVersion: s.Topics.HasVersion,
-		len:   func(f *protocol.TopicConfigTable) int { return len(f.TopicConfigTable) },
-		apply: func(f *protocol.TopicConfigTable) { t.topics = f },
+		code:       protocol.CodeGetAllTopicConfig,
+		hasVersion: s.Topics.HasVersion,
+		len:        func(f *protocol.TopicConfigTable) int { return len(f.TopicConfigTable) },
+		apply:      func(f *protocol.TopicConfigTable) { t.topics = f },
 	}
 	groups := pagedTable[protocol.SubscriptionGroupTable]{
-		code: protocol.CodeGetAllSubscriptionGroupConfig, hasVersion: s.Groups.HasVersion,
-		len:   func(f *protocol.SubscriptionGroupTable) int { return len(f.SubscriptionGroupTable) },
-		apply: func(f *protocol.SubscriptionGroupTable) { t.groups = f },
+		code:       protocol.CodeGetAllSubscriptionGroupConfig,
+		hasVersion: s.Groups.HasVersion,
+		len:        func(f *protocol.SubscriptionGroupTable) int { return len(f.SubscriptionGroupTable) },
+		apply:      func(f *protocol.SubscriptionGroupTable) { t.groups = f },
 	}
 	noTopics := topics.sync(ctx, s.Client, addr)
 	t.hasTopics = noTopics == nil

@@ -21,7 +21,10 @@ func (p *Processor) recallHandle(topic, uniqKey string, out int64) string {
 		return ""
 	}
 	h := protocol.RecallHandle{
-		Topic: topic, BrokerName: p.Config.Get().BrokerName, Time: strconv.FormatInt(out+1, 10), MessageID: uniqKey,
+		Topic:      topic,
+		BrokerName: p.Config.Get().BrokerName,
+		Time:       strconv.FormatInt(out+1, 10),
+		MessageID:  uniqKey,
 	}
 	return h.String()
 }

@@ -89,7 +89,10 @@ func (c *replyCall) push() string {
 func (c *replyCall) pushCommand() *protocol.Command {
 	now := time.Now().UnixMilli()
 	h := &protocol.ReplyMessageRequestHeader{
-		SendMessageRequestHeader: c.h, BornHost: c.r.Conn.Peer().String(), StoreHost: c.p.Store.Host().String(), StoreTimestamp: now,
+		SendMessageRequestHeader: c.h,
+		BornHost:                 c.r.Conn.Peer().String(),
+		StoreHost:                c.p.Store.Host().String(),
+		StoreTimestamp:           now,
 	}
 	h.Properties = protocol.SetProperty(h.Properties, protocol.PropPushReplyTime, strconv.FormatInt(now, 10))
 	return &protocol.Command{Code: protocol.CodePushReplyMessageToClient, Header: h, Body: c.r.Body}

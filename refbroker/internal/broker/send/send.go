@@ -297,9 +297,14 @@ func (c *sendCall) divert(m *protocol.Message) (protocol.ResponseCode, string) {
 // initMessage makes the message from the request, without its properties.
 func (c *sendCall) initMessage(m *protocol.Message) {
 	*m = protocol.Message{
-		Topic: c.topic.TopicName, QueueID: c.chooseQueue(), Flag: c.h.Flag, SysFlag: c.h.SysFlag,
-		BornTimestamp: c.h.BornTimestamp, BornHost: c.r.Conn.Peer(), ReconsumeTimes: c.h.ReconsumeTimes,
-		Body: c.r.Body,
+		Topic:          c.topic.TopicName,
+		QueueID:        c.chooseQueue(),
+		Flag:           c.h.Flag,
+		SysFlag:        c.h.SysFlag,
+		BornTimestamp:  c.h.BornTimestamp,
+		BornHost:       c.r.Conn.Peer(),
+		ReconsumeTimes: c.h.ReconsumeTimes,
+		Body:           c.r.Body,
 	}
 	if c.topic.TopicFilterType == protocol.MultiTag {
 		m.SysFlag |= protocol.SysFlagMultiTags

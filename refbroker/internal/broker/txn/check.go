@@ -430,11 +430,16 @@ func (s *Service) CheckProducer(half *protocol.Message) {
 	record := protocol.AppendMessage(nil, &m)
 	protocol.PatchMessage(record, m.QueueOffset, m.PhysicalOffset, m.StoreTimestamp)
 	err := conn.Oneway(&protocol.Command{
-		Code: protocol.CodeCheckTransactionState, Body: record,
+		Code: protocol.CodeCheckTransactionState,
+		Body: record,
 		Header: &protocol.CheckTransactionStateRequestHeader{
 			Topic:                m.Topic, // producers copy it into END_TRANSACTION, where it is authorized
-			TranStateTableOffset: half.QueueOffset, CommitLogOffset: half.PhysicalOffset, MsgID: uniq, TransactionID: uniq,
-			OffsetMsgID: protocol.OffsetMsgID(half.StoreHost, half.PhysicalOffset), BrokerName: s.Config.Get().BrokerName,
+			TranStateTableOffset: half.QueueOffset,
+			CommitLogOffset:      half.PhysicalOffset,
+			MsgID:                uniq,
+			TransactionID:        uniq,
+			OffsetMsgID:          protocol.OffsetMsgID(half.StoreHost, half.PhysicalOffset),
+			BrokerName:           s.Config.Get().BrokerName,
 		},
 	})
 	if err != nil {

@@ -93,7 +93,11 @@ const (
 // New returns a Service, and reads the counts of open transactions.
 func New(d Deps) *Service {
 	t := &Service{
-		Deps: d, ops: map[int32]*opBatch{}, ended: map[halfKey]struct{}{}, moved: map[halfKey]*int64{}, wakeup: make(chan struct{}, 1),
+		Deps:   d,
+		ops:    map[int32]*opBatch{},
+		ended:  map[halfKey]struct{}{},
+		moved:  map[halfKey]*int64{},
+		wakeup: make(chan struct{}, 1),
 	}
 	var err error
 	t.Counts, err = timer.OpenCounts(d.FS, d.Log, filepath.Join(d.Config.Get().ConfigDir(), "transactionMetrics"), "transactionCount")
@@ -428,8 +432,12 @@ func (s *Service) writeOp(queue int32, text []byte) error {
 	props = append(append(props, protocol.PropUniqKey...), 1)
 	props = append(protocol.AppendUniqKey(props), 2)
 	m := &protocol.Message{
-		Topic: protocol.TopicOpHalf, QueueID: queue, Body: text, Properties: string(props),
-		BornTimestamp: now, BornHost: s.Store.Host(),
+		Topic:         protocol.TopicOpHalf,
+		QueueID:       queue,
+		Body:          text,
+		Properties:    string(props),
+		BornTimestamp: now,
+		BornHost:      s.Store.Host(),
 	}
 	res := s.Store.Append(m)
 	if _, ok := put.StoredCode(res.Status); !ok {

@@ -171,8 +171,12 @@ func (m *message) isDirect() bool { return m.Due == 0 && !m.Transactional }
 
 func newChecker(h *history.History) *checker {
 	c := &checker{
-		History: h, hazards: hazardsOf(&h.Config), brokers: map[string]*broker{}, byID: map[int64]*message{},
-		report: Report{Excused: map[Excuse]int{}, Recommended: h.Config.IsRecommended()}, reported: map[Kind]int{},
+		History:  h,
+		hazards:  hazardsOf(&h.Config),
+		brokers:  map[string]*broker{},
+		byID:     map[int64]*message{},
+		report:   Report{Excused: map[Excuse]int{}, Recommended: h.Config.IsRecommended()},
+		reported: map[Kind]int{},
 	}
 	c.indexBrokers()
 	c.indexFaults()

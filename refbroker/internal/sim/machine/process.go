@@ -55,8 +55,13 @@ func (m *Machine) Start(start func(Env) (io.Closer, error)) *Process {
 		panic("two processes on " + m.ip.String())
 	}
 	p := &Process{
-		machine: m, goroutines: process.New(), stack: m.network.Attach(m.ip),
-		started: make(chan struct{}), stop: make(chan struct{}), ended: make(chan struct{}), exited: make(chan struct{}),
+		machine:    m,
+		goroutines: process.New(),
+		stack:      m.network.Attach(m.ip),
+		started:    make(chan struct{}),
+		stop:       make(chan struct{}),
+		ended:      make(chan struct{}),
+		exited:     make(chan struct{}),
 	}
 	m.processes = append(m.processes, p)
 	p.goroutines.SetClockOffset(m.clockOffset)

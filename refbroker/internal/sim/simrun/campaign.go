@@ -56,8 +56,12 @@ func (s *speed) print(label string) {
 
 func newCampaign(count uint64, limit time.Duration) *campaign {
 	return &campaign{
-		count: count, limit: limit, start: time.Now(),
-		faults: map[history.FaultKind]int{}, excused: map[check.Excuse]int{}, failures: map[check.Kind][]uint64{},
+		count:    count,
+		limit:    limit,
+		start:    time.Now(),
+		faults:   map[history.FaultKind]int{},
+		excused:  map[check.Excuse]int{},
+		failures: map[check.Kind][]uint64{},
 	}
 }
 

@@ -56,8 +56,13 @@ func (w *Workload) runMember(d driver.Driver, host string, g Group) {
 func (m *member) run(d driver.Driver, lifetime time.Duration) {
 	defer close(m.closed)
 	c, err := d.NewConsumer(m.w.ctx, driver.ConsumerConfig{
-		Group: string(m.group), Instance: m.host, Topic: Topic, Mode: modes[m.group], Threads: 2,
-		Invisible: m.w.Mix.InvisibleTime, Handle: m.handle,
+		Group:     string(m.group),
+		Instance:  m.host,
+		Topic:     Topic,
+		Mode:      modes[m.group],
+		Threads:   2,
+		Invisible: m.w.Mix.InvisibleTime,
+		Handle:    m.handle,
 	})
 	if err != nil {
 		m.w.Log.Debug("a member cannot join its group", "node", m.host, "err", err)
@@ -96,8 +101,13 @@ func (m *member) handle(r *driver.Received) error {
 		message.Offset = r.Offset
 	}
 	op := history.Op{
-		Kind: history.Consume, Client: m.host, Group: string(m.group), Start: w.now(), Outcome: history.OK,
-		Offset: history.NoOffset, Messages: []history.Message{message},
+		Kind:     history.Consume,
+		Client:   m.host,
+		Group:    string(m.group),
+		Start:    w.now(),
+		Outcome:  history.OK,
+		Offset:   history.NoOffset,
+		Messages: []history.Message{message},
 	}
 	w.mu.Lock()
 	chance := m.rand.Float64()

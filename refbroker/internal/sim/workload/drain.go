@@ -141,8 +141,12 @@ func (w *Workload) readReplica(n history.Node) history.Replica {
 // readQueue appends all messages of a queue to r.
 func (w *Workload) readQueue(n history.Node, queue int32, r *history.Replica) error {
 	request := &protocol.PullMessageRequestHeader{
-		ConsumerGroup: protocol.ToolsGroup, Topic: Topic, QueueID: queue, MaxMsgNums: 32,
-		SysFlag: protocol.PullSubscription, Subscription: "*",
+		ConsumerGroup: protocol.ToolsGroup,
+		Topic:         Topic,
+		QueueID:       queue,
+		MaxMsgNums:    32,
+		SysFlag:       protocol.PullSubscription,
+		Subscription:  "*",
 	}
 	for {
 		resp, err := w.direct.Invoke(w.ctx, n.Addr, protocol.NewRequest(protocol.CodePullMessage, request))

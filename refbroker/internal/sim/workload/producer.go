@@ -38,8 +38,12 @@ func (w *Workload) runProducer(d driver.Driver, host string) {
 	var p driver.Producer
 	err := retry(w.ctx, func(ctx context.Context) (err error) {
 		p, err = d.NewProducer(ctx, driver.ProducerConfig{
-			Group: "producers", Instance: host, Topic: Topic, Timeout: w.Mix.SendTimeout, Transaction: true,
-			Done: func(m *driver.Message, _ driver.Result) { close(m.Token.(chan struct{})) },
+			Group:       "producers",
+			Instance:    host,
+			Topic:       Topic,
+			Timeout:     w.Mix.SendTimeout,
+			Transaction: true,
+			Done:        func(m *driver.Message, _ driver.Result) { close(m.Token.(chan struct{})) },
 		})
 		return err
 	})

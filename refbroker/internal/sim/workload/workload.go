@@ -113,9 +113,11 @@ type Workload struct {
 // Start waits until the cluster is up, creates the topic and the groups, and starts the clients. ctx limits the wait.
 func Start(ctx context.Context, cfg Config) (*Workload, error) {
 	w := &Workload{
-		Config: cfg, stopSending: make(chan struct{}), handles: map[string]history.Message{},
-		brokers: slices.DeleteFunc(slices.Clone(cfg.History.Config.Nodes), func(n history.Node) bool { return n.Broker == "" }),
-		direct:  remoting.NewClient(remoting.ClientOptions{Network: cfg.Operator, Log: cfg.Log, Encoding: protocol.Binary}),
+		Config:      cfg,
+		stopSending: make(chan struct{}),
+		handles:     map[string]history.Message{},
+		brokers:     slices.DeleteFunc(slices.Clone(cfg.History.Config.Nodes), func(n history.Node) bool { return n.Broker == "" }),
+		direct:      remoting.NewClient(remoting.ClientOptions{Network: cfg.Operator, Log: cfg.Log, Encoding: protocol.Binary}),
 	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	if err := w.start(ctx); err != nil {
@@ -156,7 +158,9 @@ func (w *Workload) start(ctx context.Context) (err error) {
 
 func (w *Workload) driverOptions(h Host) wire.Options {
 	return wire.Options{
-		NameServers: w.NameServers, Network: tap{h.Network, w, h.Name}, Log: w.Log.With("node", h.Name),
+		NameServers: w.NameServers,
+		Network:     tap{h.Network, w, h.Name},
+		Log:         w.Log.With("node", h.Name),
 		PullBackoff: w.Mix.PullBackoff,
 	}
 }

@@ -61,8 +61,11 @@ const DefaultSpace = 1 << 40
 // NewDisk returns an empty disk. eager is the probability of a spontaneous write-back after each operation.
 func NewDisk(seed uint64, eager float64) *Disk {
 	return &Disk{device: &device{
-		random: rand.New(rand.NewPCG(seed, 0)), root: newDir(), eager: eager,
-		limit: DefaultSpace, opsUntilDown: -1,
+		random:       rand.New(rand.NewPCG(seed, 0)),
+		root:         newDir(),
+		eager:        eager,
+		limit:        DefaultSpace,
+		opsUntilDown: -1,
 	}}
 }
 
@@ -276,8 +279,11 @@ func (d *Disk) Clone() *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	c := &Disk{device: &device{
-		random: rand.New(rand.NewPCG(d.random.Uint64(), 1)),
-		eager:  d.eager, limit: d.limit, used: d.used, opsUntilDown: -1,
+		random:       rand.New(rand.NewPCG(d.random.Uint64(), 1)),
+		eager:        d.eager,
+		limit:        d.limit,
+		used:         d.used,
+		opsUntilDown: -1,
 	}}
 	copies := map[*node]*node{nil: nil}
 	c.root = d.root.clone(copies)

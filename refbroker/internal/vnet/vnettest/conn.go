@@ -55,8 +55,16 @@ type segment struct {
 
 func newConn(s *Stack, local netip.AddrPort, l *link) *conn {
 	return &conn{
-		net: s.net, stack: s, local: local, link: l, reader: time.NewTimer(never), probedAt: s.net.now(),
-		readDeadline: never, writeDeadline: never, unackedSince: never, resetAt: never,
+		net:           s.net,
+		stack:         s,
+		local:         local,
+		link:          l,
+		reader:        time.NewTimer(never),
+		probedAt:      s.net.now(),
+		readDeadline:  never,
+		writeDeadline: never,
+		unackedSince:  never,
+		resetAt:       never,
 	}
 }
 

@@ -51,8 +51,12 @@ const never instant = math.MaxInt64
 // New returns a network whose packets take latency on average. It must be closed with Close.
 func New(seed uint64, latency time.Duration) *Network {
 	n := &Network{
-		epoch: time.Now(), latency: latency, stop: make(chan struct{}), random: rand.New(rand.NewPCG(seed, 0)),
-		links: map[[2]netip.Addr]*link{}, off: map[netip.Addr]bool{},
+		epoch:   time.Now(),
+		latency: latency,
+		stop:    make(chan struct{}),
+		random:  rand.New(rand.NewPCG(seed, 0)),
+		links:   map[[2]netip.Addr]*link{},
+		off:     map[netip.Addr]bool{},
 	}
 	go n.runTimers()
 	return n

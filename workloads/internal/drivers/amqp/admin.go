@@ -60,7 +60,9 @@ func (a *admin) dial(ctx context.Context, address string) (ch *channel, err erro
 	ch.conn, err = dial(ctx, &a.options, address, "", func(c *conn) (err error) {
 		if ch.requests, err = c.NewSender(ctx, a.target, nil); err == nil {
 			ch.replies, err = c.NewReceiver(ctx, "", &client.ReceiverOptions{
-				DynamicAddress: true, SourceCapabilities: []string{"temporary-queue"}, Credit: defaultBatch,
+				DynamicAddress:     true,
+				SourceCapabilities: []string{"temporary-queue"},
+				Credit:             defaultBatch,
 			})
 		}
 		return err

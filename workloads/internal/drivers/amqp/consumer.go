@@ -60,7 +60,9 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (dr
 		c.source.options.Credit = int32(cmp.Or(cfg.PullBatch, max(defaultBatch, cfg.Threads)))
 	}
 	link := &peer.Link[*receiver]{
-		Addresses: d.options.Addresses, Serve: c.serve, Report: func(err error) { d.Report(driver.OpConnect, err) },
+		Addresses: d.options.Addresses,
+		Serve:     c.serve,
+		Report:    func(err error) { d.Report(driver.OpConnect, err) },
 		Dial: func(ctx context.Context, address string) (*receiver, error) {
 			return attachReceiver(ctx, &d.options, address, &c.source)
 		},
@@ -95,8 +97,13 @@ func (c *consumer) serve(member context.Context, r *receiver) error {
 // between two attempts.
 func (c *consumer) handle(ctx context.Context, link *client.Receiver, m *client.Message) error {
 	r := driver.Received{
-		Topic: c.cfg.Topic, Tag: property(m, peer.TagProperty), Key: property(m, peer.KeyProperty), Broker: peer.Broker,
-		Offset: -1, Body: m.GetData(), Identity: property(m, driver.IdentityProperty),
+		Topic:      c.cfg.Topic,
+		Tag:        property(m, peer.TagProperty),
+		Key:        property(m, peer.KeyProperty),
+		Broker:     peer.Broker,
+		Offset:     -1,
+		Body:       m.GetData(),
+		Identity:   property(m, driver.IdentityProperty),
 		Properties: driver.PropertyMap[any](m.ApplicationProperties),
 	}
 	if m.Properties != nil && m.Properties.GroupID != nil {

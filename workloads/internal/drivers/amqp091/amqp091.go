@@ -87,7 +87,8 @@ func Describe(o driver.Options) (driver.Capabilities, error) {
 			return f == workloads.SQLFilters || (f == workloads.TagFilters && c.exchange == amqp.ExchangeFanout) ||
 				(c.usesStreams() && (f == workloads.TagFilters || f == workloads.Redelivery))
 		},
-		CheckLimits: c.checkLimits, SingleQueue: true,
+		CheckLimits: c.checkLimits,
+		SingleQueue: true,
 	}, err
 }
 
@@ -167,7 +168,10 @@ func (c *client) dial(ctx context.Context, address string) (_ *session, err erro
 	err = s.run(ctx, func() (err error) {
 		login := &amqp.PlainAuth{Username: cmp.Or(c.User, "guest"), Password: cmp.Or(c.Password, "guest")}
 		s.conn, err = amqp.Open(s.socket, amqp.Config{
-			SASL: []amqp.Authentication{login}, Vhost: cmp.Or(c.Client["vhost"], "/"), Heartbeat: heartbeat, Locale: "en_US",
+			SASL:      []amqp.Authentication{login},
+			Vhost:     cmp.Or(c.Client["vhost"], "/"),
+			Heartbeat: heartbeat,
+			Locale:    "en_US",
 		})
 		switch {
 		case errors.Is(err, amqp.ErrCredentials):

@@ -53,7 +53,9 @@ func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ 
 		serve = m.consumeStream
 	}
 	m.Link = peer.Link[*session]{
-		Addresses: d.addressesFrom(cfg.Stagger), Serve: serve, Report: d.reportLink,
+		Addresses: d.addressesFrom(cfg.Stagger),
+		Serve:     serve,
+		Report:    d.reportLink,
 		Dial: func(ctx context.Context, address string) (*session, error) {
 			s, err := d.dial(ctx, address)
 			if err != nil {
@@ -207,8 +209,14 @@ func queueID(d *amqp.Delivery) int32 { return max(0, header[int32](d, peer.Queue
 
 func received(d *amqp.Delivery) *driver.Received {
 	r := &driver.Received{
-		Topic: d.Exchange, Tag: d.RoutingKey, Broker: peer.Broker, Offset: -1, Body: d.Body, Priority: d.Priority,
-		Key: header[string](d, peer.KeyProperty), Identity: header[string](d, driver.IdentityProperty),
+		Topic:      d.Exchange,
+		Tag:        d.RoutingKey,
+		Broker:     peer.Broker,
+		Offset:     -1,
+		Body:       d.Body,
+		Priority:   d.Priority,
+		Key:        header[string](d, peer.KeyProperty),
+		Identity:   header[string](d, driver.IdentityProperty),
 		Properties: driver.PropertyMap[any](d.Headers),
 	}
 	if offset, ok := d.Headers[streamOffset].(int64); ok {

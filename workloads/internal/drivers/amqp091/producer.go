@@ -22,8 +22,13 @@ func (d *Driver) NewProducer(ctx context.Context, cfg driver.ProducerConfig) (dr
 		}
 		returns := s.NotifyReturn(make(chan amqp.Return, max(1, cfg.MaxInFlight)))
 		closed := s.NotifyClose(make(chan *amqp.Error, 1))
-		return &publisher{session: s, returns: returns, returned: map[string]driver.Result{}, headers: amqp.Table{},
-			closeReason: sync.OnceValue(func() error { return cmp.Or(<-closed, amqp.ErrClosed) })}, nil
+		return &publisher{
+			session:     s,
+			returns:     returns,
+			returned:    map[string]driver.Result{},
+			headers:     amqp.Table{},
+			closeReason: sync.OnceValue(func() error { return cmp.Or(<-closed, amqp.ErrClosed) }),
+		}, nil
 	}
 	return peer.NewProducer(ctx, cfg, d.addressesFrom(cfg.Stagger), dial, d.reportLink)
 }
@@ -56,7 +61,11 @@ func (p *publisher) Write(ctx context.Context, m *driver.Message) func() driver.
 	}
 	defer context.AfterFunc(ctx, p.abort)() // the server has stopped reading, and a part of the message may have left
 	confirm, err := p.PublishWithDeferredConfirm(m.Topic, m.Tag, true, false, amqp.Publishing{
-		MessageId: id, DeliveryMode: amqp.Persistent, Priority: m.Priority, Headers: p.headers, Body: m.Body,
+		MessageId:    id,
+		DeliveryMode: amqp.Persistent,
+		Priority:     m.Priority,
+		Headers:      p.headers,
+		Body:         m.Body,
 	})
 	if err != nil {
 		if p.IsClosed() {
@@ -81,7 +90,11 @@ func (p *publisher) awaitConfirm(ctx context.Context, confirm *amqp.DeferredConf
 	for len(p.returns) > 0 {
 		r := <-p.returns
 		p.returned[r.MessageId] = driver.Result{
-			Outcome: driver.Rejected, Code: int32(r.ReplyCode), Remark: r.ReplyText, Broker: peer.Broker, Offset: -1,
+			Outcome: driver.Rejected,
+			Code:    int32(r.ReplyCode),
+			Remark:  r.ReplyText,
+			Broker:  peer.Broker,
+			Offset:  -1,
 		}
 	}
 	if result, ok := p.returned[id]; ok {

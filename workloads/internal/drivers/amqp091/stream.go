@@ -132,7 +132,9 @@ func (m *member) commit(s *session) error {
 // appendEntry sends an offset to a queue, and waits for the confirm.
 func (s *session) appendEntry(queue, kind string, offset int64) error {
 	confirm, err := s.PublishWithDeferredConfirm("", queue, false, false, amqp.Publishing{
-		DeliveryMode: amqp.Persistent, Type: kind, Headers: amqp.Table{offsetHeader: offset},
+		DeliveryMode: amqp.Persistent,
+		Type:         kind,
+		Headers:      amqp.Table{offsetHeader: offset},
 	})
 	if err == nil && !confirm.Wait() {
 		return i18n.Errorf("the server did not confirm a message for %s", queue)

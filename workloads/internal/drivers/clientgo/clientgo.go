@@ -82,9 +82,12 @@ const Name = "client-go"
 
 // Spec describes the driver.
 var Spec = driver.Spec{
-	Name: Name, Systems: []string{"rocketmq"}, Protocol: "remoting", SkipsTLSVerification: true,
-	Describe: rocketmq.WithoutOptions(Name, Capabilities),
-	New:      func(o driver.Options) (driver.Driver, error) { return New(o) },
+	Name:                 Name,
+	Systems:              []string{"rocketmq"},
+	Protocol:             "remoting",
+	SkipsTLSVerification: true,
+	Describe:             rocketmq.WithoutOptions(Name, Capabilities),
+	New:                  func(o driver.Options) (driver.Driver, error) { return New(o) },
 }
 
 const neverCompress = math.MaxInt
@@ -92,7 +95,9 @@ const neverCompress = math.MaxInt
 var noPop = i18n.Sprintf("client-go has no POP consumer; use the driver wire, or push consumers")
 
 // Capabilities declares that the driver supports every feature except POP consumers, LZ4 and Zstandard.
-var Capabilities = driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), CheckLimits: checkLimits,
+var Capabilities = driver.Capabilities{
+	Provider:    i18n.Sprintf("the driver %s", Name),
+	CheckLimits: checkLimits,
 	Unsupported: func(f workloads.Feature) i18n.Message {
 		switch f {
 		case workloads.LZ4AndZstdBodies:
@@ -103,7 +108,8 @@ var Capabilities = driver.Capabilities{Provider: i18n.Sprintf("the driver %s", N
 			return noPop
 		}
 		return i18n.None
-	}}
+	},
+}
 
 // Driver makes producers and consumers of the official Go client.
 type Driver struct {
@@ -127,7 +133,8 @@ func New(opts driver.Options) (*Driver, error) {
 		return nil, i18n.Errorf("client-go: no name server given")
 	}
 	d := &Driver{
-		log: cmp.Or(opts.Log, slog.Default()), credentials: primitive.Credentials{AccessKey: opts.User, SecretKey: opts.Password},
+		log:          cmp.Or(opts.Log, slog.Default()),
+		credentials:  primitive.Credentials{AccessKey: opts.User, SecretKey: opts.Password},
 		broadcasters: map[broadcaster]bool{},
 	}
 	for _, a := range opts.Addresses {

@@ -109,8 +109,12 @@ func (d *Driver) newConsumer(ctx context.Context, cfg driver.ConsumerConfig) (*c
 
 func newConsumer(cfg driver.ConsumerConfig) *consumer {
 	return &consumer{
-		cfg: cfg, began: time.Now(), ready: make(chan struct{}), shutDown: make(chan struct{}),
-		slots: make(chan struct{}, max(1, cfg.Threads)), begun: map[primitive.MessageQueue]int64{},
+		cfg:      cfg,
+		began:    time.Now(),
+		ready:    make(chan struct{}),
+		shutDown: make(chan struct{}),
+		slots:    make(chan struct{}, max(1, cfg.Threads)),
+		begun:    map[primitive.MessageQueue]int64{},
 	}
 }
 
@@ -252,10 +256,18 @@ func (c *consumer) handle(m *primitive.MessageExt) error {
 // the topic that the message was sent to: a push consumer of the client sets that itself, a pull consumer does not.
 func received(m *primitive.MessageExt) driver.Received {
 	r := driver.Received{
-		Topic: m.Topic, Tag: m.GetTags(), Key: m.GetKeys(), Offset: m.QueueOffset,
-		Stored: time.UnixMilli(m.StoreTimestamp), Body: m.Body, Identity: m.GetProperty(driver.IdentityProperty), Attempt: int(m.ReconsumeTimes),
-		Priority: rocketmq.ParsePriority(m.GetProperty(priorityProperty)), MessageGroup: m.GetProperty(shardingKeyProperty),
-		Flag: m.Flag, Properties: (*properties)(m),
+		Topic:        m.Topic,
+		Tag:          m.GetTags(),
+		Key:          m.GetKeys(),
+		Offset:       m.QueueOffset,
+		Stored:       time.UnixMilli(m.StoreTimestamp),
+		Body:         m.Body,
+		Identity:     m.GetProperty(driver.IdentityProperty),
+		Attempt:      int(m.ReconsumeTimes),
+		Priority:     rocketmq.ParsePriority(m.GetProperty(priorityProperty)),
+		MessageGroup: m.GetProperty(shardingKeyProperty),
+		Flag:         m.Flag,
+		Properties:   (*properties)(m),
 	}
 	if m.Queue != nil {
 		r.Broker = m.Queue.BrokerName

@@ -40,10 +40,13 @@ func newSender(cfg *driver.ProducerConfig, opts ...client.Option) (sender, error
 		return nil, err
 	}
 	if cfg.Request {
-		return &requestSender{timeout: cfg.Timeout, shutdown: p.Shutdown,
+		return &requestSender{
+			timeout:  cfg.Timeout,
+			shutdown: p.Shutdown,
 			request: func(ctx context.Context, timeout time.Duration, done replyCallback, msg *primitive.Message) error {
 				return p.RequestAsync(ctx, timeout, done, msg)
-			}}, nil
+			},
+		}, nil
 	}
 	if cfg.OneWay {
 		return &oneWaySender{plainSender{p}, p.SendOneWay}, nil

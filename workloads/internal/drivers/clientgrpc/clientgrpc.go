@@ -34,12 +34,17 @@ const Name = "client-grpc"
 
 // Spec describes the driver.
 var Spec = driver.Spec{
-	Name: Name, Systems: []string{"rocketmq"}, Protocol: "gRPC", Describe: rocketmq.WithoutOptions(Name, Capabilities),
-	New: func(o driver.Options) (driver.Driver, error) { return New(o) },
+	Name:     Name,
+	Systems:  []string{"rocketmq"},
+	Protocol: "gRPC",
+	Describe: rocketmq.WithoutOptions(Name, Capabilities),
+	New:      func(o driver.Options) (driver.Driver, error) { return New(o) },
 }
 
 // Capabilities declares what the client lacks, beyond what the protocol does.
-var Capabilities = driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), CheckLimits: checkLimits,
+var Capabilities = driver.Capabilities{
+	Provider:    i18n.Sprintf("the driver %s", Name),
+	CheckLimits: checkLimits,
 	Unsupported: func(f workloads.Feature) i18n.Message {
 		switch f {
 		case workloads.Batches:
@@ -48,7 +53,8 @@ var Capabilities = driver.Capabilities{Provider: i18n.Sprintf("the driver %s", N
 			return i18n.Sprintf("the client does not compress; use --driver wire")
 		}
 		return grpcapi.Capabilities(Name).Unsupported(f)
-	}}
+	},
+}
 
 // maxTopics bounds the topics of a client. At its start it sends the list of all of them once for each of them.
 const maxTopics = 1000

@@ -146,8 +146,12 @@ func (c *consumer) handle(m *client.MessageView) bool {
 		return false
 	}
 	r := driver.Received{
-		Topic: c.cfg.Topic, Offset: m.GetOffset(), Body: m.GetBody(), Attempt: int(max(0, m.GetDeliveryAttempt()-1)),
-		Identity: m.GetProperties()[driver.IdentityProperty], Priority: rocketmq.ParsePriority(m.GetProperties()[priorityProperty]),
+		Topic:      c.cfg.Topic,
+		Offset:     m.GetOffset(),
+		Body:       m.GetBody(),
+		Attempt:    int(max(0, m.GetDeliveryAttempt()-1)),
+		Identity:   m.GetProperties()[driver.IdentityProperty],
+		Priority:   rocketmq.ParsePriority(m.GetProperties()[priorityProperty]),
 		Properties: driver.PropertyMap[string](m.GetProperties()),
 	}
 	if c.cfg.TopicCount > 0 {

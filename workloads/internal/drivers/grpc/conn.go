@@ -94,8 +94,16 @@ type conn struct {
 // newConn returns a connection without a socket, which calls cancel when it has no further use for one.
 func newConn(timeout time.Duration, cancel context.CancelCauseFunc) *conn {
 	c := &conn{
-		timeout: timeout, cancel: cancel, ready: make(chan struct{}), wake: make(chan struct{}, 1), open: map[uint32]*stream{}, nextID: 1,
-		window: initialWindow, streamWindow: initialWindow, retryAt: time.Now().Add(redialDelay), out: []byte(http2.ClientPreface),
+		timeout:      timeout,
+		cancel:       cancel,
+		ready:        make(chan struct{}),
+		wake:         make(chan struct{}, 1),
+		open:         map[uint32]*stream{},
+		nextID:       1,
+		window:       initialWindow,
+		streamWindow: initialWindow,
+		retryAt:      time.Now().Add(redialDelay),
+		out:          []byte(http2.ClientPreface),
 	}
 	c.encoder = hpack.NewEncoder(&c.block)
 	c.decoder = hpack.NewDecoder(4096, c.onField)

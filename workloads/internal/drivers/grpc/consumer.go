@@ -214,12 +214,21 @@ func (j *job) fill(r *driver.Received, m *v2.Message) {
 	system := m.GetSystemProperties()
 	broker, _, retry := grpcapi.ParseHandle(system.GetReceiptHandle())
 	*r = driver.Received{
-		Topic: grpcapi.ReceivedTopic(j.p.topic, m.GetTopic().GetName()),
-		Tag:   system.GetTag(), Key: strings.Join(system.GetKeys(), " "),
-		MessageGroup: system.GetMessageGroup(), Properties: driver.PropertyMap[string](m.UserProperties),
-		Broker: cmp.Or(broker, j.from.Broker.Name), Queue: system.GetQueueId(), Offset: -1,
-		Stored: system.GetStoreTimestamp().AsTime(), Body: m.Body, Attempt: max(0, int(system.GetDeliveryAttempt())-1), Retry: retry,
-		Identity: m.UserProperties[driver.IdentityProperty], Priority: uint8(min(system.GetPriority(), math.MaxUint8)), Buffer: r.Buffer,
+		Topic:        grpcapi.ReceivedTopic(j.p.topic, m.GetTopic().GetName()),
+		Tag:          system.GetTag(),
+		Key:          strings.Join(system.GetKeys(), " "),
+		MessageGroup: system.GetMessageGroup(),
+		Properties:   driver.PropertyMap[string](m.UserProperties),
+		Broker:       cmp.Or(broker, j.from.Broker.Name),
+		Queue:        system.GetQueueId(),
+		Offset:       -1,
+		Stored:       system.GetStoreTimestamp().AsTime(),
+		Body:         m.Body,
+		Attempt:      max(0, int(system.GetDeliveryAttempt())-1),
+		Retry:        retry,
+		Identity:     m.UserProperties[driver.IdentityProperty],
+		Priority:     uint8(min(system.GetPriority(), math.MaxUint8)),
+		Buffer:       r.Buffer,
 	}
 	if system.GetBodyEncoding() == v2.Encoding_GZIP {
 		r.Buffer = rocketmq.Decompress(r.Buffer[:0], m.Body)
@@ -262,8 +271,12 @@ func (j *job) forwardToDeadLetters(m *v2.Message, attempt, maxAttempts int32) {
 		defer cancel()
 
 		return grpcapi.Err(q.session.ForwardMessageToDeadLetterQueue(ctx, &v2.ForwardMessageToDeadLetterQueueRequest{
-			Group: c.Group, Topic: q.Topic, ReceiptHandle: system.GetReceiptHandle(), MessageId: system.GetMessageId(),
-			DeliveryAttempt: attempt, MaxDeliveryAttempts: maxAttempts,
+			Group:               c.Group,
+			Topic:               q.Topic,
+			ReceiptHandle:       system.GetReceiptHandle(),
+			MessageId:           system.GetMessageId(),
+			DeliveryAttempt:     attempt,
+			MaxDeliveryAttempts: maxAttempts,
 		}))
 	})
 }

@@ -213,8 +213,11 @@ func (c *call) complete(response []byte, err error) {
 		return
 	}
 	c.request, err = proto.MarshalOptions{}.MarshalAppend(append(c.request[:0], make([]byte, messagePrefix)...), &v2.EndTransactionRequest{
-		Topic: c.p.Topics[c.m.TopicIndex], MessageId: r.Entries[0].MessageId, TransactionId: r.Entries[0].TransactionId,
-		Resolution: decision, Source: v2.TransactionSource_SOURCE_CLIENT,
+		Topic:         c.p.Topics[c.m.TopicIndex],
+		MessageId:     r.Entries[0].MessageId,
+		TransactionId: r.Entries[0].TransactionId,
+		Resolution:    decision,
+		Source:        v2.TransactionSource_SOURCE_CLIENT,
 	})
 	c.ending = true
 	if err != nil {
@@ -254,8 +257,11 @@ func (p *producer) checkTransaction(s *grpcapi.Session, command *v2.TelemetryCom
 		ctx, cancel := p.Context(p.ctx)
 		defer cancel()
 		p.failed(driver.OpEndTransaction, grpcapi.Err(s.EndTransaction(ctx, &v2.EndTransactionRequest{
-			Topic: p.d.TopicOf(m.GetTopic()), MessageId: m.GetSystemProperties().GetMessageId(), TransactionId: check.TransactionId,
-			Resolution: decision, Source: v2.TransactionSource_SOURCE_SERVER_CHECK,
+			Topic:         p.d.TopicOf(m.GetTopic()),
+			MessageId:     m.GetSystemProperties().GetMessageId(),
+			TransactionId: check.TransactionId,
+			Resolution:    decision,
+			Source:        v2.TransactionSource_SOURCE_SERVER_CHECK,
 		})))
 	}()
 }

@@ -197,9 +197,11 @@ func (c *Client) Open(ctx context.Context, addr string, handle func(*Session, *v
 
 func (c *Client) settings(addr string) *v2.Settings {
 	s := &v2.Settings{
-		ClientType: &c.kind, AccessPoint: endpointsOf(addr), RequestTimeout: durationpb.New(RequestTimeout),
-		UserAgent: &v2.UA{Language: v2.Language_GOLANG, Version: "rmqbench"},
-		PubSub:    &v2.Settings_Publishing{Publishing: &v2.Publishing{Topics: c.Topics}},
+		ClientType:     &c.kind,
+		AccessPoint:    endpointsOf(addr),
+		RequestTimeout: durationpb.New(RequestTimeout),
+		UserAgent:      &v2.UA{Language: v2.Language_GOLANG, Version: "rmqbench"},
+		PubSub:         &v2.Settings_Publishing{Publishing: &v2.Publishing{Topics: c.Topics}},
 	}
 	if c.Group != nil {
 		all := &v2.Subscription{Group: c.Group}
@@ -239,9 +241,14 @@ func (s *Session) receive(
 	defer cancel()
 	defer context.AfterFunc(s.Ended, cancel)()
 	stream, err := s.ReceiveMessage(ctx, &v2.ReceiveMessageRequest{
-		Group: s.c.Group, MessageQueue: &v2.MessageQueue{Topic: q.Topic, Id: -1, Broker: q.Broker}, FilterExpression: filter,
-		BatchSize: int32(n), InvisibleDuration: s.c.invisible, AutoRenew: s.c.invisible == nil,
-		LongPollingTimeout: durationpb.New(driver.PollTime), AttemptId: &attemptID,
+		Group:              s.c.Group,
+		MessageQueue:       &v2.MessageQueue{Topic: q.Topic, Id: -1, Broker: q.Broker},
+		FilterExpression:   filter,
+		BatchSize:          int32(n),
+		InvisibleDuration:  s.c.invisible,
+		AutoRenew:          s.c.invisible == nil,
+		LongPollingTimeout: durationpb.New(driver.PollTime),
+		AttemptId:          &attemptID,
 	})
 	var messages []*v2.Message
 	var part, status *v2.ReceiveMessageResponse
@@ -267,7 +274,10 @@ func (s *Session) Redeliver(ctx context.Context, topic *v2.Resource, m *v2.Messa
 	ctx, cancel := s.c.Context(ctx)
 	defer cancel()
 	return Err(s.ChangeInvisibleDuration(ctx, &v2.ChangeInvisibleDurationRequest{
-		Group: s.c.Group, Topic: topic, InvisibleDuration: durationpb.New(d),
-		ReceiptHandle: m.GetSystemProperties().GetReceiptHandle(), MessageId: m.GetSystemProperties().GetMessageId(),
+		Group:             s.c.Group,
+		Topic:             topic,
+		InvisibleDuration: durationpb.New(d),
+		ReceiptHandle:     m.GetSystemProperties().GetReceiptHandle(),
+		MessageId:         m.GetSystemProperties().GetMessageId(),
 	}))
 }

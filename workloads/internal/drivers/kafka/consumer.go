@@ -136,7 +136,13 @@ func (c *consumer) poll(ctx context.Context) {
 
 func receive(r *kgo.Record) driver.Received {
 	m := driver.Received{
-		Topic: r.Topic, Key: string(r.Key), Broker: peer.Broker, Queue: r.Partition, Offset: r.Offset, Stored: r.Timestamp, Body: r.Value,
+		Topic:      r.Topic,
+		Key:        string(r.Key),
+		Broker:     peer.Broker,
+		Queue:      r.Partition,
+		Offset:     r.Offset,
+		Stored:     r.Timestamp,
+		Body:       r.Value,
 		Properties: (*headers)(&r.Headers),
 	}
 	for _, h := range r.Headers {

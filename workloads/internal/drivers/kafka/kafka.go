@@ -40,8 +40,12 @@ const backoff = 100 * time.Millisecond
 // Describe returns what the driver supports, or an error about a client option.
 func Describe(o driver.Options) (driver.Capabilities, error) {
 	_, err := newConfig(o)
-	return driver.Capabilities{Provider: i18n.Sprintf("the driver %s", Name), Unsupported: unsupported, InClient: inClient,
-		CheckLimits: checkLimits}, err
+	return driver.Capabilities{
+		Provider:    i18n.Sprintf("the driver %s", Name),
+		Unsupported: unsupported,
+		InClient:    inClient,
+		CheckLimits: checkLimits,
+	}, err
 }
 
 func checkLimits(plan *workloads.Plan) error {
@@ -90,9 +94,13 @@ type config struct {
 
 func newConfig(o driver.Options) (*config, error) {
 	user := scram.Auth{User: o.User, Pass: o.Password}
-	c := &config{Options: o, codec: kgo.NoCompression(), mechanisms: []sasl.Mechanism{
-		plain.Auth{User: o.User, Pass: o.Password}.AsMechanism(), user.AsSha256Mechanism(), user.AsSha512Mechanism(),
-	}}
+	c := &config{
+		Options: o,
+		codec:   kgo.NoCompression(),
+		mechanisms: []sasl.Mechanism{
+			plain.Auth{User: o.User, Pass: o.Password}.AsMechanism(), user.AsSha256Mechanism(), user.AsSha512Mechanism(),
+		},
+	}
 	for _, key := range slices.Sorted(maps.Keys(o.Client)) {
 		if !c.set(key, o.Client[key]) {
 			return nil, i18n.Errorf("client: the driver %s has no option %s: %s; it has acks (all, 1), linger (up to 1m), retries (a number), "+

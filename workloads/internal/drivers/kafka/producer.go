@@ -142,8 +142,16 @@ func (p *producer) Send(m *driver.Message) {
 		m.Driver = s
 		s.promise = s.complete
 	}
-	*s = send{p: p, m: m, promise: s.promise, records: s.records[:0], headers: s.headers[:0], text: s.text[:0],
-		began: time.Now(), writes: p.writes.Load()}
+	*s = send{
+		p:       p,
+		m:       m,
+		promise: s.promise,
+		records: s.records[:0],
+		headers: s.headers[:0],
+		text:    s.text[:0],
+		began:   time.Now(),
+		writes:  p.writes.Load(),
+	}
 	topic := &p.topics[m.TopicIndex]
 	queue := uint32(m.Queue)
 	if m.Queue < 0 {
@@ -180,7 +188,12 @@ func (s *send) add(partition int32, item *driver.Item) {
 		s.headers = append(s.headers, kgo.RecordHeader{Key: property.Name, Value: s.bytes(property.Value)})
 	}
 	s.records = append(s.records, kgo.Record{
-		Topic: s.m.Topic, Partition: partition, Key: s.bytes(item.Key), Value: item.Body, Headers: s.headers[first:], Timestamp: s.began,
+		Topic:     s.m.Topic,
+		Partition: partition,
+		Key:       s.bytes(item.Key),
+		Value:     item.Body,
+		Headers:   s.headers[first:],
+		Timestamp: s.began,
 	})
 }
 

@@ -96,12 +96,17 @@ func New(cfg Config) *Aggregator {
 	phases := len(cfg.Timeline.Phases)
 	producers := len(plan.Producers)
 	a := &Aggregator{
-		cfg: cfg, plan: plan, timeline: cfg.Timeline,
-		generators: make([]generatorState, cfg.Layout.Generators), groups: make([]groupState, len(plan.Consumers)),
+		cfg:         cfg,
+		plan:        plan,
+		timeline:    cfg.Timeline,
+		generators:  make([]generatorState, cfg.Layout.Generators),
+		groups:      make([]groupState, len(plan.Consumers)),
 		uncollected: recorder.New(runtime.GOMAXPROCS(0), phases, producers, producers+len(plan.Consumers)),
-		brokers:     map[string]*tallies{}, due: recorder.NewGrid[int64](phases, producers),
-		interval: interval{planned: map[string]int64{}}, backlogs: newBacklogTracker(phases, len(plan.Consumers)),
-		outages: newOutageState(cfg),
+		brokers:     map[string]*tallies{},
+		due:         recorder.NewGrid[int64](phases, producers),
+		interval:    interval{planned: map[string]int64{}},
+		backlogs:    newBacklogTracker(phases, len(plan.Consumers)),
+		outages:     newOutageState(cfg),
 	}
 	for g := range a.groups {
 		c := &plan.Consumers[g]
@@ -230,11 +235,18 @@ func (a *Aggregator) addTally(phase, stream int, broker string, t *recorder.Tall
 	}
 	if n := t.Ended(); isSend && n > 0 {
 		a.interval.sends = append(a.interval.sends, judge.Sends{
-			Phase: &a.timeline.Phases[phase], Group: a.plan.Producers[stream].Name, Broker: broker,
+			Phase:  &a.timeline.Phases[phase],
+			Group:  a.plan.Producers[stream].Name,
+			Broker: broker,
 			SendCount: judge.SendCount{
-				All: n, Failed: t.Errors(), LateDrops: t.LateDrops, OneWay: t.Outcomes[driver.OneWay],
+				All:       n,
+				Failed:    t.Errors(),
+				LateDrops: t.LateDrops,
+				OneWay:    t.Outcomes[driver.OneWay],
 			},
-			LastAck: t.LastAck, LastError: t.LastError, LastErrorEnd: t.LastErrorEnd,
+			LastAck:      t.LastAck,
+			LastError:    t.LastError,
+			LastErrorEnd: t.LastErrorEnd,
 		})
 	}
 }

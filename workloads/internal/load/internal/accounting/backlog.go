@@ -67,7 +67,8 @@ type backlogTracker struct {
 
 func newBacklogTracker(phases, groups int) backlogTracker {
 	return backlogTracker{
-		phases: make([]inheritance, phases), recent: []backlogSample{{groups: make([]groupSample, groups)}},
+		phases:       make([]inheritance, phases),
+		recent:       []backlogSample{{groups: make([]groupSample, groups)}},
 		lastDelivery: make([]atomic.Int64, groups),
 	}
 }
@@ -209,8 +210,11 @@ func (a *Aggregator) sampleBacklog() {
 
 	l, pending := a.Ledger.Progress()
 	s := backlogSample{
-		phase: a.timeline.PhaseAt(min(a.now, stop)), at: a.now, sent: l.Sent, sending: pending.Sends,
-		groups: make([]groupSample, len(a.groups)),
+		phase:   a.timeline.PhaseAt(min(a.now, stop)),
+		at:      a.now,
+		sent:    l.Sent,
+		sending: pending.Sends,
+		groups:  make([]groupSample, len(a.groups)),
 	}
 	for i := range s.groups {
 		g := &s.groups[i]

@@ -136,8 +136,16 @@ func (a *Aggregator) snapshot(p results.Point, logs results.Histograms, end time
 	i := a.timeline.PhaseAt(max(0, at-1))
 	ph := a.timeline.Phases[i]
 	s := results.Snapshot{
-		Phase: ph.Name, PhaseIndex: i, Phases: len(a.timeline.Phases), PhaseElapsed: at - a.timeline.From(i), PhaseDuration: a.estimateLength(i, at),
-		Elapsed: at, Draining: ph.Drain, Point: p, Outcomes: map[string]int64{}, Latencies: logs,
+		Phase:         ph.Name,
+		PhaseIndex:    i,
+		Phases:        len(a.timeline.Phases),
+		PhaseElapsed:  at - a.timeline.From(i),
+		PhaseDuration: a.estimateLength(i, at),
+		Elapsed:       at,
+		Draining:      ph.Drain,
+		Point:         p,
+		Outcomes:      map[string]int64{},
+		Latencies:     logs,
 	}
 	for k := range a.timeline.Phases {
 		s.Duration += a.estimateLength(k, at)

@@ -20,8 +20,11 @@ import (
 // results that the accounting does not know.
 func (a *Aggregator) Finish(consumedAll []bool, aborted bool) (*judge.Case, *judge.Evidence) {
 	run := &results.Run{
-		Started: a.start.UTC().Round(0), Finished: a.start.Add(a.interval.from).UTC().Round(0), Phases: []results.Phase{},
-		Rejections: recorder.ListRejections(a.cfg.Errors.Totals(), a.cfg.Protocol, a.start), Ledger: a.Ledger.Finish(consumedAll),
+		Started:    a.start.UTC().Round(0),
+		Finished:   a.start.Add(a.interval.from).UTC().Round(0),
+		Phases:     []results.Phase{},
+		Rejections: recorder.ListRejections(a.cfg.Errors.Totals(), a.cfg.Protocol, a.start),
+		Ledger:     a.Ledger.Finish(consumedAll),
 	}
 	a.uncollected.Collect(a.addTally) // the ledger may have held receipts until Finish
 	// Thresholds depend on these two fields.
@@ -86,8 +89,12 @@ func (a *Aggregator) phaseResult(i int, total *recorder.Tally) results.Phase {
 	from, to := a.timeline.Bounds(i)
 	p := &a.timeline.Phases[i]
 	out := results.Phase{
-		Name: p.Name, StartMillis: from.Milliseconds(), EndMillis: to.Milliseconds(), Warmup: p.Warmup,
-		Closed: layout.HasClosedLoop(p, ""), Operations: []results.Operation{},
+		Name:        p.Name,
+		StartMillis: from.Milliseconds(),
+		EndMillis:   to.Milliseconds(),
+		Warmup:      p.Warmup,
+		Closed:      layout.HasClosedLoop(p, ""),
+		Operations:  []results.Operation{},
 	}
 	a.backlogs.phases[i].describe(&out)
 
@@ -141,13 +148,20 @@ func (a *Aggregator) sendOperations(i int, planned int64, total *recorder.Tally)
 // excludes requests, because a failed request counts in the latency of the reply.
 func (a *Aggregator) sendOperation(group string, planned int64, t *recorder.Tally, failed int64) results.Operation {
 	return results.Operation{
-		Name: results.OpSend, Group: group, Planned: planned, Count: t.Outcomes[driver.Acked], Errors: t.ErrorsByName(a.cfg.Protocol),
-		Completed: t.Completed.Acked, CompletedBytes: t.Completed.Bytes, Bytes: t.AckedBytes, Sends: t.Sends,
-		OneWay:       t.Outcomes[driver.OneWay],
-		Latency:      t.Hist[recorder.SendLatency].Latency(failed),
-		ServiceTime:  t.Hist[recorder.SendService].Latency(failed),
-		ErrorLatency: t.Hist[recorder.SendError].Latency(0),
-		NegativeTime: t.Negative[recorder.SendLatency] + t.Negative[recorder.SendService] + t.Negative[recorder.SendError],
+		Name:           results.OpSend,
+		Group:          group,
+		Planned:        planned,
+		Count:          t.Outcomes[driver.Acked],
+		Errors:         t.ErrorsByName(a.cfg.Protocol),
+		Completed:      t.Completed.Acked,
+		CompletedBytes: t.Completed.Bytes,
+		Bytes:          t.AckedBytes,
+		Sends:          t.Sends,
+		OneWay:         t.Outcomes[driver.OneWay],
+		Latency:        t.Hist[recorder.SendLatency].Latency(failed),
+		ServiceTime:    t.Hist[recorder.SendService].Latency(failed),
+		ErrorLatency:   t.Hist[recorder.SendError].Latency(0),
+		NegativeTime:   t.Negative[recorder.SendLatency] + t.Negative[recorder.SendService] + t.Negative[recorder.SendError],
 	}
 }
 
@@ -155,7 +169,11 @@ func (a *Aggregator) replyOperation(group string, planned int64, t *recorder.Tal
 	n := t.Hist[recorder.ReplyLatency].Count()
 	failed := t.Errors()
 	return results.Operation{
-		Name: results.OpReply, Group: group, Planned: planned, Count: n, Errors: t.ErrorsByName(a.cfg.Protocol),
+		Name:         results.OpReply,
+		Group:        group,
+		Planned:      planned,
+		Count:        n,
+		Errors:       t.ErrorsByName(a.cfg.Protocol),
 		Completed:    t.Completed.Acked,
 		Latency:      t.Hist[recorder.ReplyLatency].Latency(failed),
 		ServiceTime:  t.Hist[recorder.ReplyService].Latency(failed),
@@ -201,10 +219,18 @@ func countUndelivered(t *recorder.Tally, s skipped) (prompt, delayed int64) {
 // messages, prompt and delayed, rank slowest in their latencies.
 func deliveryOperations(group string, t *recorder.Tally, prompt, delayed int64) []results.Operation {
 	receive := results.Operation{
-		Name: results.OpReceive, Group: group, Planned: t.Expected, Count: t.Received, Errors: map[string]int64{},
-		Completed: t.Completed.Received, CompletedBytes: t.Completed.ReceivedBytes, Bytes: t.ReceivedBytes, Untimed: t.Untimed,
-		Latency:      t.Hist[recorder.ReceiveLatency].Latency(prompt),
-		NegativeTime: t.Negative[recorder.ReceiveLatency], ClockSkew: t.ClockSkew.Microseconds(),
+		Name:           results.OpReceive,
+		Group:          group,
+		Planned:        t.Expected,
+		Count:          t.Received,
+		Errors:         map[string]int64{},
+		Completed:      t.Completed.Received,
+		CompletedBytes: t.Completed.ReceivedBytes,
+		Bytes:          t.ReceivedBytes,
+		Untimed:        t.Untimed,
+		Latency:        t.Hist[recorder.ReceiveLatency].Latency(prompt),
+		NegativeTime:   t.Negative[recorder.ReceiveLatency],
+		ClockSkew:      t.ClockSkew.Microseconds(),
 	}
 	for priority, h := range t.Hist[recorder.PriorityLatency:] {
 		if h.Count() > 0 {
@@ -215,8 +241,13 @@ func deliveryOperations(group string, t *recorder.Tally, prompt, delayed int64) 
 		return []results.Operation{receive}
 	}
 	return []results.Operation{receive, {
-		Name: results.OpDelivery, Group: group, Planned: t.Delayed, Count: t.DelayedReceived(), Errors: map[string]int64{},
-		Completed: t.Completed.Delayed, Latency: t.Hist[recorder.DeliveryError].Latency(delayed),
+		Name:      results.OpDelivery,
+		Group:     group,
+		Planned:   t.Delayed,
+		Count:     t.DelayedReceived(),
+		Errors:    map[string]int64{},
+		Completed: t.Completed.Delayed,
+		Latency:   t.Hist[recorder.DeliveryError].Latency(delayed),
 	}}
 }
 

@@ -51,7 +51,10 @@ func (a *Aggregator) newWindow(t workloads.Threshold) *window {
 		t.Window = max(t.Window, minWindow)
 	}
 	w := &window{
-		Threshold: t, streams: a.streamsOf(t.Op, t.Group), phases: make([]bool, len(a.timeline.Phases)), first: -1,
+		Threshold: t,
+		streams:   a.streamsOf(t.Op, t.Group),
+		phases:    make([]bool, len(a.timeline.Phases)),
+		first:     -1,
 	}
 	for i, p := range a.plan.Producers {
 		if t.Op == results.OpSend && t.Unit == "us" && p.Request { // the latency of a request is recorded under reply
@@ -125,8 +128,10 @@ func (w *window) isCounted() bool { return w.Def().Has(results.Volume) }
 // until returns the current window up to a time of the run. The result is valid until the window changes.
 func (w *window) until(at time.Duration) *judge.Window {
 	out := &judge.Window{
-		Sum: sumOf(w.Op, &w.tally), Length: w.Window, End: min(at, w.began+w.Window),
-		Log: func(name string) *hdrhistogram.Histogram { return w.tally.Log(name).Export() },
+		Sum:    sumOf(w.Op, &w.tally),
+		Length: w.Window,
+		End:    min(at, w.began+w.Window),
+		Log:    func(name string) *hdrhistogram.Histogram { return w.tally.Log(name).Export() },
 	}
 	out.Planned = w.tally.Ended()
 	out.Span = min(at, w.to) - w.began
@@ -164,18 +169,28 @@ func sumOf(op string, t *recorder.Tally) *judge.Sum {
 	switch op {
 	case results.OpSend:
 		return &judge.Sum{
-			Times: times, Count: t.Outcomes[driver.Acked], Completed: c.Acked, Failed: t.Errors(), Bytes: c.Bytes,
-			Omitted: t.Negative[recorder.SendLatency],
+			Times:     times,
+			Count:     t.Outcomes[driver.Acked],
+			Completed: c.Acked,
+			Failed:    t.Errors(),
+			Bytes:     c.Bytes,
+			Omitted:   t.Negative[recorder.SendLatency],
 		}
 	case results.OpReply:
 		return &judge.Sum{
-			Times: times, Count: t.Hist[recorder.ReplyLatency].Count(), Completed: c.Acked, Failed: t.Errors(),
-			Omitted: t.Negative[recorder.ReplyLatency],
+			Times:     times,
+			Count:     t.Hist[recorder.ReplyLatency].Count(),
+			Completed: c.Acked,
+			Failed:    t.Errors(),
+			Omitted:   t.Negative[recorder.ReplyLatency],
 		}
 	case results.OpReceive:
 		return &judge.Sum{
-			Times: times, Count: t.Received, Completed: c.Received, Bytes: c.ReceivedBytes,
-			Omitted: t.Negative[recorder.ReceiveLatency] + t.Untimed,
+			Times:     times,
+			Count:     t.Received,
+			Completed: c.Received,
+			Bytes:     c.ReceivedBytes,
+			Omitted:   t.Negative[recorder.ReceiveLatency] + t.Untimed,
 		}
 	}
 	return &judge.Sum{Times: times, Count: t.DelayedReceived(), Completed: c.Delayed}

@@ -52,8 +52,11 @@ func (s *observations) addSteps(f *results.Fault, producers, consumers interval,
 	add := func(seen bool, name string, at, since time.Duration, source, detail string) {
 		if seen {
 			f.Steps = append(f.Steps, results.FaultStep{
-				Name: name, AfterMicros: (at - injectedAt).Microseconds(),
-				UncertainMicros: max(0, at-since).Microseconds(), Source: source, Detail: detail,
+				Name:            name,
+				AfterMicros:     (at - injectedAt).Microseconds(),
+				UncertainMicros: max(0, at-since).Microseconds(),
+				Source:          source,
+				Detail:          detail,
 			})
 		}
 	}
@@ -158,7 +161,10 @@ func addGap(run *results.Run, f *results.Fault, clients, gap string) *results.Ou
 
 func addClientStep(f *results.Fault, name string, atMillis int64, o *results.Outage) {
 	f.Steps = append(f.Steps, results.FaultStep{
-		Name: name, AfterMicros: 1000 * (atMillis - f.AtMillis), UncertainMicros: 1000 * o.ResolutionMillis, Source: "clients",
+		Name:            name,
+		AfterMicros:     1000 * (atMillis - f.AtMillis),
+		UncertainMicros: 1000 * o.ResolutionMillis,
+		Source:          "clients",
 	})
 }
 

@@ -48,7 +48,11 @@ func (s *gapTracker) recordServed(requested, called, now time.Duration) {
 		return
 	}
 	s.addInterval(interval{
-		from: s.lastServed, to: now, requested: min(requested, s.waitingSince), called: called, rejected: s.rejected,
+		from:      s.lastServed,
+		to:        now,
+		requested: min(requested, s.waitingSince),
+		called:    called,
+		rejected:  s.rejected,
 	})
 	s.lastServed = now
 	s.waitingSince = never
@@ -126,7 +130,11 @@ const maxRequestGap = 5 * time.Second
 func (s *gapTracker) mainGap(now, publishedAt time.Duration) (one interval, open bool) {
 	all := slices.Concat(s.firstRejected, s.longest)
 	last := interval{
-		from: s.lastServed, to: min(now, s.waitingUntil), requested: s.waitingSince, called: now, rejected: s.rejected,
+		from:      s.lastServed,
+		to:        min(now, s.waitingUntil),
+		requested: s.waitingSince,
+		called:    now,
+		rejected:  s.rejected,
 	}
 	last.open = last.rejected || last.length() >= stallThreshold
 	if s.waitingSince != never && last.to > max(0, s.lastServed) {

@@ -51,7 +51,10 @@ func polledTransition(notBefore, now time.Duration, detail string) transition {
 
 func newObservations(at time.Time, before time.Duration) *observations {
 	return &observations{
-		dueAt: at, nextFault: never, lastRejected: map[string]time.Duration{}, newProducers: newGapTracker(-before),
+		dueAt:        at,
+		nextFault:    never,
+		lastRejected: map[string]time.Duration{},
+		newProducers: newGapTracker(-before),
 		newConsumers: newGapTracker(-before),
 	}
 }

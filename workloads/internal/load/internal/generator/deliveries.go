@@ -110,7 +110,12 @@ func (d *deliveryLogs) take(phaseName func(int) string) (all []results.DeliveryS
 		defer l.mu.Unlock()
 		for key, t := range l.times {
 			all = append(all, results.DeliverySample{
-				Phase: phaseName(int(key.phase)), Group: l.group, Member: l.member, Broker: key.broker, Queue: key.queue, DeliveryTimes: *t,
+				Phase:         phaseName(int(key.phase)),
+				Group:         l.group,
+				Member:        l.member,
+				Broker:        key.broker,
+				Queue:         key.queue,
+				DeliveryTimes: *t,
 			})
 		}
 		clear(l.times)

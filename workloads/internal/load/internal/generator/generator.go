@@ -82,8 +82,11 @@ type Generator struct {
 // New returns an idle generator, and tunes the Go runtime for it until Close.
 func New(cfg Config) *Generator {
 	g := &Generator{
-		cfg: cfg, shard: shard{cfg.Index, cfg.Layout.Generators}, clock: clock.NewRun(cfg.Clock, cfg.Layout.Plan),
-		untune: func() {}, closed: make(chan struct{}),
+		cfg:    cfg,
+		shard:  shard{cfg.Index, cfg.Layout.Generators},
+		clock:  clock.NewRun(cfg.Clock, cfg.Layout.Plan),
+		untune: func() {},
+		closed: make(chan struct{}),
 	}
 	g.observer = newObserver(cfg, g.clock)
 	g.reporter = newReporter(g.observer, g.clock)

@@ -55,9 +55,18 @@ type group struct {
 func newGroup(index int, p Preparation, l *layout.Layout, c *clock.Run, o *observer) *group {
 	spec := &l.Plan.Consumers[index]
 	return &group{
-		Group: p.Groups[index], layout: l, clock: c, observer: o, setupBegan: p.SetupBegan, earlierRuns: p.EarlierRuns,
-		index: index, spec: spec, topics: l.Topics[spec.Topic], tags: workloads.SelectedTags(spec.Tags), members: map[int]*member{},
-		processes: spec.Processing.Mean() > 0,
+		Group:       p.Groups[index],
+		layout:      l,
+		clock:       c,
+		observer:    o,
+		setupBegan:  p.SetupBegan,
+		earlierRuns: p.EarlierRuns,
+		index:       index,
+		spec:        spec,
+		topics:      l.Topics[spec.Topic],
+		tags:        workloads.SelectedTags(spec.Tags),
+		members:     map[int]*member{},
+		processes:   spec.Processing.Mean() > 0,
 		readsTransactions: slices.ContainsFunc(l.Plan.Producers, func(p workloads.Producer) bool {
 			return p.Topic == spec.Topic && p.Transaction.Enabled()
 		}),

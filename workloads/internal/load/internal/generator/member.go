@@ -37,8 +37,12 @@ func newMember(g *group, request Member) *member {
 	n := request.Number
 	threads := max(1, g.spec.Threads)
 	m := &member{
-		group: g, subscriber: g.observer.journal.SubscriberOf(g.index, n), name: g.layout.MemberName(c, n),
-		slowdown: request.Slowdown, workers: make(chan *worker, threads), leaving: make(chan struct{}),
+		group:      g,
+		subscriber: g.observer.journal.SubscriberOf(g.index, n),
+		name:       g.layout.MemberName(c, n),
+		slowdown:   request.Slowdown,
+		workers:    make(chan *worker, threads),
+		leaving:    make(chan struct{}),
 	}
 	m.deliveries = g.observer.deliveries.open(c.Name, n, outage.NewActivity(m.subscriber, threads))
 	if c.Reply.Kind != "" {

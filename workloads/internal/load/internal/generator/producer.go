@@ -36,8 +36,11 @@ type producerInstance struct {
 func startInstance(ctx context.Context, d driver.Driver, s *source, number, n int) (_ *producerInstance, err error) {
 	p := s.spec
 	i := &producerInstance{
-		source: s, name: fmt.Sprintf("%s-%d%s", p.Name, n, s.layout.RunMark()), number: number,
-		pool: &messagePool{uncreated: max(1, p.MaxInFlight)}, lane: s.observer.recorder.Lane(number, s.group),
+		source:    s,
+		name:      fmt.Sprintf("%s-%d%s", p.Name, n, s.layout.RunMark()),
+		number:    number,
+		pool:      &messagePool{uncreated: max(1, p.MaxInFlight)},
+		lane:      s.observer.recorder.Lane(number, s.group),
 		nextTopic: n * s.topics.Count / (max(1, p.Count) * s.shard.of), // together, the instances cover the topics evenly
 	}
 	levels := slices.Clone(s.layout.DelayLevels) // drivers convert the levels into times, which must be in the target's clock
@@ -45,11 +48,23 @@ func startInstance(ctx context.Context, d driver.Driver, s *source, number, n in
 		levels[k] += i.timerSkew
 	}
 	i.producer, err = d.NewProducer(ctx, driver.ProducerConfig{
-		Group: s.layout.ProducerGroup(p), Instance: i.name, Topic: s.topics.Name, TopicCount: s.topics.Count,
-		MaxInFlight: max(1, p.MaxInFlight) + maxUsers(s.layout.Plan, p.Name),
-		Timeout:     p.Timeout, Transaction: p.Transaction.Enabled(), Request: p.Request, OneWay: p.OneWay, Done: i.handleResult,
-		Stagger: random.Stagger(number), DelayLevels: levels, Resend: i.handleResend,
-		MaxSend: p.LargestSend(), Compression: p.Compression, CompressFrom: p.CompressFrom, Batches: p.SendsBatches(),
+		Group:        s.layout.ProducerGroup(p),
+		Instance:     i.name,
+		Topic:        s.topics.Name,
+		TopicCount:   s.topics.Count,
+		MaxInFlight:  max(1, p.MaxInFlight) + maxUsers(s.layout.Plan, p.Name),
+		Timeout:      p.Timeout,
+		Transaction:  p.Transaction.Enabled(),
+		Request:      p.Request,
+		OneWay:       p.OneWay,
+		Done:         i.handleResult,
+		Stagger:      random.Stagger(number),
+		DelayLevels:  levels,
+		Resend:       i.handleResend,
+		MaxSend:      p.LargestSend(),
+		Compression:  p.Compression,
+		CompressFrom: p.CompressFrom,
+		Batches:      p.SendsBatches(),
 	})
 	if err != nil {
 		return nil, i18n.Errorf("starting producer %s: %w", i.name, s.observer.errors.explainStartError(err, s.clock.Now()))

@@ -48,10 +48,20 @@ type source struct {
 func newSource(group int, l *layout.Layout, sh shard, c *clock.Run, o *observer, quotas []*quota, timerSkew time.Duration) *source {
 	p := &l.Plan.Producers[group]
 	s := &source{
-		layout: l, shard: sh, clock: c, observer: o, quotas: quotas, timerSkew: timerSkew,
-		group: group, spec: p, topics: l.Topics[p.Topic], batch: p.FullBatch(),
-		keyed: p.Ordered && p.Keys.Kind != workloads.KeyNone && p.Keys.Kind != "", producersClosed: make(chan struct{}),
-		generator: payload.NewGenerator(l.Plan, group), firstClosed: arrival.FirstClosed(l.Plan, group),
+		layout:          l,
+		shard:           sh,
+		clock:           c,
+		observer:        o,
+		quotas:          quotas,
+		timerSkew:       timerSkew,
+		group:           group,
+		spec:            p,
+		topics:          l.Topics[p.Topic],
+		batch:           p.FullBatch(),
+		keyed:           p.Ordered && p.Keys.Kind != workloads.KeyNone && p.Keys.Kind != "",
+		producersClosed: make(chan struct{}),
+		generator:       payload.NewGenerator(l.Plan, group),
+		firstClosed:     arrival.FirstClosed(l.Plan, group),
 	}
 	if p.Ordered {
 		s.sequencer = newSequencer(max(1, p.Count)*max(1, p.MaxInFlight) + maxUsers(l.Plan, p.Name))

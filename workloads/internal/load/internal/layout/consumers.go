@@ -20,9 +20,18 @@ var modes = map[workloads.Mode]driver.Mode{
 func (l *Layout) ConsumerConfig(c *workloads.Consumer, guarded bool) driver.ConsumerConfig {
 	topics := l.Topics[c.Topic]
 	cfg := driver.ConsumerConfig{
-		Group: l.Name(c.Name), Topic: topics.Name, TopicCount: topics.Count, Tags: c.Tags, SQL: c.SQL,
-		Mode: modes[c.Mode], Broadcast: c.Broadcast, FromLast: c.FromLast, Threads: max(1, c.Threads),
-		PullBatch: c.PullBatch, MaxReconsume: c.MaxReconsume, Invisible: c.Invisible,
+		Group:        l.Name(c.Name),
+		Topic:        topics.Name,
+		TopicCount:   topics.Count,
+		Tags:         c.Tags,
+		SQL:          c.SQL,
+		Mode:         modes[c.Mode],
+		Broadcast:    c.Broadcast,
+		FromLast:     c.FromLast,
+		Threads:      max(1, c.Threads),
+		PullBatch:    c.PullBatch,
+		MaxReconsume: c.MaxReconsume,
+		Invisible:    c.Invisible,
 	}
 	if guarded {
 		cfg.Tags = "*"

@@ -12,8 +12,13 @@ import (
 // LedgerConfig describes the run to the ledger and to the generators' journals. The caller adds the callbacks.
 func (l *Layout) LedgerConfig() ledger.Config {
 	return ledger.Config{
-		Run: l.Run, Producers: l.ledgerProducers(), Groups: l.ledgerGroups(), Ordered: ChecksOrder(l.Plan),
-		Queues: l.TotalQueues(), SharedTopics: l.ClientOnly, Generators: l.Generators,
+		Run:          l.Run,
+		Producers:    l.ledgerProducers(),
+		Groups:       l.ledgerGroups(),
+		Ordered:      ChecksOrder(l.Plan),
+		Queues:       l.TotalQueues(),
+		SharedTopics: l.ClientOnly,
+		Generators:   l.Generators,
 	}
 }
 
@@ -89,7 +94,12 @@ func (l *Layout) ledgerGroups() []ledger.Group {
 	for i := range l.Plan.Consumers {
 		c := &l.Plan.Consumers[i]
 		g := ledger.Group{
-			Name: c.Name, Topic: c.Topic, Tags: c.Tags, SQL: c.SQL, Match: l.matcher(c), InvisibleTime: l.InvisibleTime(c),
+			Name:          c.Name,
+			Topic:         c.Topic,
+			Tags:          c.Tags,
+			SQL:           c.SQL,
+			Match:         l.matcher(c),
+			InvisibleTime: l.InvisibleTime(c),
 		}
 		if c.Broadcast {
 			g.Members = max(1, c.Members)

@@ -343,9 +343,14 @@ func (d *Detector) advanceConsumers(until time.Duration, sends map[string][]send
 	needed := map[*feedSilence]bool{}
 	for _, joined := range joinOutages(all) {
 		o := results.Outage{
-			Clients: results.Consumers, Broker: joined.broker, Group: joined.group,
-			AtMillis: joined.from.Milliseconds(), Millis: joined.length().Milliseconds(),
-			ResolutionMillis: joined.resolution.Milliseconds(), Open: joined.open, Unrecovered: joined.unrecovered,
+			Clients:          results.Consumers,
+			Broker:           joined.broker,
+			Group:            joined.group,
+			AtMillis:         joined.from.Milliseconds(),
+			Millis:           joined.length().Milliseconds(),
+			ResolutionMillis: joined.resolution.Milliseconds(),
+			Open:             joined.open,
+			Unrecovered:      joined.unrecovered,
 		}
 
 		var reported progress

@@ -103,8 +103,13 @@ func (d *Detector) advanceProducers(
 
 		e, open := s.extent()
 		o := results.Outage{
-			Clients: results.Producers, Broker: v.broker, AtMillis: e.from.Milliseconds(), Millis: e.length().Milliseconds(),
-			ResolutionMillis: s.resolution().Milliseconds(), Open: open, Unrecovered: s.to == never,
+			Clients:          results.Producers,
+			Broker:           v.broker,
+			AtMillis:         e.from.Milliseconds(),
+			Millis:           e.length().Milliseconds(),
+			ResolutionMillis: s.resolution().Milliseconds(),
+			Open:             open,
+			Unrecovered:      s.to == never,
 		}
 		if !open {
 			o.ResumedMillis = max(e.from, s.resumed).Milliseconds()
@@ -115,7 +120,11 @@ func (d *Detector) advanceProducers(
 			d.keep(o)
 		}
 		found = append(found, sendOutage{
-			span: e, lastTried: s.lastTried, open: open, unrecovered: o.Unrecovered, isFinal: isFinal(s.to, until),
+			span:        e,
+			lastTried:   s.lastTried,
+			open:        open,
+			unrecovered: o.Unrecovered,
+			isFinal:     isFinal(s.to, until),
 		})
 	}
 

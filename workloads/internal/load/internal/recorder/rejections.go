@@ -49,9 +49,17 @@ func ListRejections(counts []ErrorCount, p driver.Protocol, start time.Time) []r
 			name = otherKind
 		}
 		out = append(out, results.Rejection{
-			Code: c.Code, Name: name, Kind: c.Kind, Remark: c.FirstText, Count: c.Rejected,
-			First: c.First.Sub(start).Milliseconds(), Last: c.Last.Sub(start).Milliseconds(),
-			Meaning: e.Meaning, Setting: e.Setting, Help: e.Help, Explanation: e.ID,
+			Code:        c.Code,
+			Name:        name,
+			Kind:        c.Kind,
+			Remark:      c.FirstText,
+			Count:       c.Rejected,
+			First:       c.First.Sub(start).Milliseconds(),
+			Last:        c.Last.Sub(start).Milliseconds(),
+			Meaning:     e.Meaning,
+			Setting:     e.Setting,
+			Help:        e.Help,
+			Explanation: e.ID,
 		})
 	}
 	slices.SortFunc(out, func(a, b results.Rejection) int {
@@ -74,8 +82,9 @@ func explain(p driver.Protocol, key ErrorKey) driver.Explanation {
 		return e
 	}
 	return driver.Explanation{
-		ID: "unknown", Meaning: "rmqbench does not know this kind of rejection",
-		Help: "look for the remark in broker.log",
+		ID:      "unknown",
+		Meaning: "rmqbench does not know this kind of rejection",
+		Help:    "look for the remark in broker.log",
 	}
 }
 
