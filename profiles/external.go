@@ -119,8 +119,9 @@ func (c *externalCluster) resolveNodes(ctx context.Context) error {
 	for _, spec := range c.profile.Nodes {
 		n := Node{Name: spec.Name, Role: spec.Role, Kind: External, Address: spec.Address, Group: groupOf(groups, spec.Address)}
 		if n.Role == RoleBroker && n.Group == "" {
-			return target.UsageError(i18n.Errorf("the name servers know no broker at %s, the address of %s: use its registered address, or start it",
-				n.Address, n.Name))
+			return target.UsageError(
+				i18n.Errorf("the name servers know no broker at %s, the address of %s: use its registered address, or start it",
+					n.Address, n.Name))
 		}
 		c.nodes = append(c.nodes, n)
 	}

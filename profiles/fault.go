@@ -125,7 +125,8 @@ func CheckFaultFields(f faults.Fault) error {
 		return i18n.Errorf("%s: the damage must be bitflip, truncate or delete, not %q", f.Action, f.Damage)
 	}
 	if _, err := path.Match(f.Files, ""); err != nil || (f.Files != "" && !fs.ValidPath(f.Files)) {
-		return i18n.Errorf("%s: %q is not a path or pattern within the node's data directory, such as store/config/*.json", f.Action, f.Files)
+		return i18n.Errorf("%s: %q is not a path or pattern within the node's data directory, such as store/config/*.json",
+			f.Action, f.Files)
 	}
 	return nil
 }

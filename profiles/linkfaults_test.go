@@ -181,7 +181,8 @@ func TestOneWay(t *testing.T) {
 	if _, err := roundTrip(conn, "x"); err != nil {
 		t.Fatal(err)
 	}
-	e, err := c.Fault(t.Context(), faults.Fault{Action: faults.Partition, Target: "broker-a", Way: faults.Out, Peers: []string{faults.Clients}})
+	e, err := c.Fault(t.Context(),
+		faults.Fault{Action: faults.Partition, Target: "broker-a", Way: faults.Out, Peers: []string{faults.Clients}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -251,7 +252,8 @@ func TestLoss(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := c.Fault(t.Context(), faults.Fault{Action: faults.Loss, Target: "broker-a", Way: faults.In, Share: 0.3}); err != nil {
+	if _, err := c.Fault(t.Context(),
+		faults.Fault{Action: faults.Loss, Target: "broker-a", Way: faults.In, Share: 0.3}); err != nil {
 		t.Fatal(err)
 	}
 	slow, all := 0, 0

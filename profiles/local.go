@@ -142,7 +142,8 @@ func (c *localCluster) createDirs() (err error) {
 			c.tempDir, err = os.MkdirTemp(parent, "rmqbench-"+c.profile.Name+"-")
 		}
 		if err != nil {
-			return target.UsageError(i18n.Errorf("creating a temporary directory for the nodes' data: %w; set TMPDIR or --data to a writable directory", err))
+			return target.UsageError(
+				i18n.Errorf("creating a temporary directory for the nodes' data: %w; set TMPDIR or --data to a writable directory", err))
 		}
 		c.opt.Data = c.tempDir
 		if c.opt.Temporary != nil {
@@ -455,7 +456,11 @@ func (c *localCluster) Endpoints(protocol Protocol) (all []string) {
 }
 
 func (c *localCluster) inspector() target.Inspector {
-	return c.adapter.Inspector(target.Endpoints{NameServers: c.NameServers(), Controllers: c.addresses(RoleController), Nodes: c.Nodes})
+	return c.adapter.Inspector(target.Endpoints{
+		NameServers: c.NameServers(),
+		Controllers: c.addresses(RoleController),
+		Nodes:       c.Nodes,
+	})
 }
 
 func (c *localCluster) NameServers() []string                     { return c.addresses(RoleNameServer) }

@@ -126,7 +126,8 @@ func readProperties(file string) map[string]string {
 // runFakeParent starts a cluster, calls do, prints the nodes, and waits to be killed.
 func runFakeParent(do func(Cluster) error, prepared ...faults.Action) {
 	p, _ := Load("go-single")
-	c, err := p.Start(context.Background(), Options{Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=node"}, Faults: prepared})
+	c, err := p.Start(context.Background(),
+		Options{Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=node"}, Faults: prepared})
 	if err == nil {
 		err = do(c)
 	}
@@ -319,7 +320,8 @@ func TestBusyPort(t *testing.T) {
 	_, err = start(t, "node", func(_ *Profile, o *Options) {
 		o.Overrides = map[string]string{"listenPort": strconv.Itoa(port)} // its VIP port is the busy one
 	})
-	if want := fmt.Sprintf("port %d is in use by another process; stop that one", busy); err == nil || !strings.Contains(err.Error(), want) {
+	if want := fmt.Sprintf("port %d is in use by another process; stop that one", busy); err == nil ||
+		!strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q in it", err, want)
 	}
 }

@@ -202,7 +202,8 @@ func (d *decoder) checkProfile(root *yamlNode) {
 	}
 	hasJava := p.Java.Version != "" || p.Java.Heap != "" || len(p.Java.Options) > 0 || p.Java.Cold
 	if p.Kind == External {
-		failIf(len(p.Settings)+len(p.ProxySettings) > 0 || p.MaxProcs != 0 || hasJava, "settings, proxy, maxProcs and java have no effect on an external cluster")
+		failIf(len(p.Settings)+len(p.ProxySettings) > 0 || p.MaxProcs != 0 || hasJava,
+			"settings, proxy, maxProcs and java have no effect on an external cluster")
 		failIf(p.HasPods() && len(p.Nodes) > 0, "a profile has either pods or nodes with commands: remove one of them")
 		failIf(p.ACL != "", "acl has no effect on an external cluster")
 		return
@@ -210,7 +211,8 @@ func (d *decoder) checkProfile(root *yamlNode) {
 	failIf(len(p.NameServers) > 0, "namesrv: applies only to kind external; here the name server is one of the nodes")
 	failIf(len(p.Endpoints) > 0, "endpoint: applies only to kind external; here a proxy is one of the nodes")
 	failIf(p.Cluster != "", "cluster: applies only to kind external; here all nodes form one cluster")
-	failIf(p.ClientOnly() || len(p.SharedGroups) > 0, "provision and allowSharedGroups: apply only to kind external; a new cluster has no topics")
+	failIf(p.ClientOnly() || len(p.SharedGroups) > 0,
+		"provision and allowSharedGroups: apply only to kind external; a new cluster has no topics")
 	failIf(p.Pods != target.Pods{}, "pods: applies only to kind external; here the nodes are local processes")
 	failIf(p.MaxDisk != 0, "maxDisk: applies only to kind external; here the nodes use the local disk")
 	runsJava := p.spec().Runs(Java)

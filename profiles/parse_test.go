@@ -107,16 +107,20 @@ func TestParseErrors(t *testing.T) {
 		{"setting is a map", "name: a\nkind: go\nsettings: {flushDiskType: {x: 1}}\n" + goodNodes, []string{"want a single value"}},
 		{"no broker", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}]\n", []string{"no broker among them"}},
 		{"no nodes", "name: a\nkind: go\n", []string{"no namesrv among them", "no broker among them"}},
-		{"same name", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}, {name: n, role: broker}]\n", []string{"two nodes are called n"}},
+		{"same name", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}, {name: n, role: broker}]\n",
+			[]string{"two nodes are called n"}},
 		{"java without heap", "name: a\nkind: java\n" + goodNodes, []string{"needs java.version and java.heap"}},
 		{"heap form", "name: a\nkind: java\njava: {version: 5.3.3, heap: 2gb}\n" + goodNodes, []string{`"2gb" is not a heap size`}},
-		{"heap for go", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}, {name: a, role: broker, heap: 2g}]\n", []string{"heap applies only to kind java"}},
+		{"heap for go", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}, {name: a, role: broker, heap: 2g}]\n",
+			[]string{"heap applies only to kind java"}},
 		{"external with nodes", "name: a\nkind: external\n" + goodNodes, []string{"starts no nodes"}},
 		{"a fault for ever", "name: a\nkind: external\nnodes: [{name: n, role: broker, address: 'h:1', kill: x, freeze: x, thaw: x}]\n",
 			[]string{"node n: kill needs a command start, which undoes it"}},
-		{"one address for two", "name: a\nkind: external\nnodes: [{name: n, role: broker, address: 'h:1'}, {name: m, role: broker, address: 'h:1'}]\n",
+		{"one address for two",
+			"name: a\nkind: external\nnodes: [{name: n, role: broker, address: 'h:1'}, {name: m, role: broker, address: 'h:1'}]\n",
 			[]string{"nodes n and m have the same address, h:1"}},
-		{"commands for go", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}, {name: a, role: broker, kill: x}]\n", []string{"commands apply only to kind external"}},
+		{"commands for go", "name: a\nkind: go\nnodes: [{name: n, role: namesrv}, {name: a, role: broker, kill: x}]\n",
+			[]string{"commands apply only to kind external"}},
 		{"address", "name: a\nkind: external\nnamesrv: [localhost]\n", []string{`p.yaml:3:11: "localhost" is not an address`}},
 		{"namesrv for go", "name: a\nkind: go\nnamesrv: ['h:1']\n" + goodNodes, []string{"applies only to kind external"}},
 		{"disks for go", "name: a\nkind: go\nmaxDisk: 90%\n" + goodNodes, []string{"maxDisk: applies only to kind external"}},
@@ -232,7 +236,8 @@ func TestCheckUser(t *testing.T) {
 		t.Error("what is set by hand does not win over the profile")
 	}
 	p.Access = Access{AccessKey: "bench", SecretKey: "long enough"}
-	if err := p.CheckUser(map[string]string{"aclEnable": "true"}); err == nil || !strings.Contains(err.Error(), "at least 7 characters") {
+	if err := p.CheckUser(map[string]string{"aclEnable": "true"}); err == nil ||
+		!strings.Contains(err.Error(), "at least 7 characters") {
 		t.Errorf("a short access key with ACL 1.0: %v", err)
 	}
 }

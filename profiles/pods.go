@@ -63,7 +63,9 @@ func attachPods(ctx context.Context, external *externalCluster, opt Options) (Cl
 		return nil, err
 	}
 	if !slices.ContainsFunc(nodes, func(n podNode) bool { return n.Name != n.Address }) {
-		return nil, target.UsageError(i18n.Errorf("no pod that matches %s has the address of a node: check pods.selector and pods.namespace", c.profile.Pods.Selector))
+		return nil, target.UsageError(
+			i18n.Errorf("no pod that matches %s has the address of a node: check pods.selector and pods.namespace",
+				c.profile.Pods.Selector))
 	}
 	c.known.Store(&nodes)
 	return c, nil
@@ -121,7 +123,9 @@ func podAt(ip string, pods []kubectl.Pod) (found *kubectl.Pod) {
 }
 
 func isReady(p *kubectl.Pod) bool {
-	return slices.ContainsFunc(p.Status.Conditions, func(c kubectl.Condition) bool { return c.Type == "Ready" && c.Status == "True" })
+	return slices.ContainsFunc(p.Status.Conditions, func(c kubectl.Condition) bool {
+		return c.Type == "Ready" && c.Status == "True"
+	})
 }
 
 func (c *podCluster) Nodes() (all []Node) {
@@ -179,7 +183,9 @@ func (c *podCluster) Fault(ctx context.Context, f faults.Fault) (*Effect, error)
 
 // readyPeers returns the nodes with the role and the group of like whose pods are ready.
 func readyPeers(nodes []podNode, like Node) []podNode {
-	return slices.DeleteFunc(slices.Clone(nodes), func(n podNode) bool { return !n.ready || n.Role != like.Role || n.Group != like.Group })
+	return slices.DeleteFunc(slices.Clone(nodes), func(n podNode) bool {
+		return !n.ready || n.Role != like.Role || n.Group != like.Group
+	})
 }
 
 // awaitReplacement waits until as many nodes like the deleted one serve as before. The new pod may have another name

@@ -78,7 +78,8 @@ func TestPodFaults(t *testing.T) {
 	}
 	k := &fakePods{master: "192.0.2.1:1", slave: "192.0.2.2:1", next: l.Addr().String(), pod: runningPod("other", "192.0.2.9")}
 	opt := Options{Admin: fakeAdmin(k.respond), Operator: k, Faults: []faults.Action{faults.Kill}}
-	if _, err := p.Start(t.Context(), opt); err == nil || !strings.Contains(err.Error(), "no pod that matches app=mq has the address of a node") {
+	if _, err := p.Start(t.Context(), opt); err == nil ||
+		!strings.Contains(err.Error(), "no pod that matches app=mq has the address of a node") {
 		t.Errorf("with the wrong pods: %v", err)
 	}
 	k.pod = runningPod("broker-old", "192.0.2.1")
@@ -114,7 +115,9 @@ func TestPodAt(t *testing.T) {
 	t.Parallel()
 	done := runningPod("done", "10.0.0.1") // its address has been given to another pod
 	done.Status.Phase = "Succeeded"
-	pods := []kubectl.Pod{done, runningPod("a", "10.0.0.1"), runningPod("b", "10.0.0.2"), runningPod("c", "10.0.0.2"), runningPod("d", "")}
+	pods := []kubectl.Pod{
+		done, runningPod("a", "10.0.0.1"), runningPod("b", "10.0.0.2"), runningPod("c", "10.0.0.2"), runningPod("d", ""),
+	}
 	for ip, want := range map[string]*kubectl.Pod{"10.0.0.1": &pods[1], "10.0.0.2": nil, "": nil} {
 		if got := podAt(ip, pods); got != want {
 			t.Errorf("%q: %+v", ip, got)
@@ -124,7 +127,9 @@ func TestPodAt(t *testing.T) {
 
 func TestPodSelector(t *testing.T) {
 	t.Parallel()
-	for selector, ok := range map[string]bool{"app=mq": true, "!canary,app in (a,b)": true, "": false, " ": false, "app!=web": false, "!canary": false} {
+	for selector, ok := range map[string]bool{
+		"app=mq": true, "!canary,app in (a,b)": true, "": false, " ": false, "app!=web": false, "!canary": false,
+	} {
 		if err := new(Profile).SetPodSelector(selector); (err == nil) != ok {
 			t.Errorf("%q: %v", selector, err)
 		}

@@ -300,7 +300,8 @@ func TestUnknownFaultTarget(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = fault(t.Context(), c, faults.Kill, "broker-b", 0)
-	if want := "kill broker-b: there is no node \"broker-b\"; this target has namesrv, broker-a, and roles such as"; err == nil || !strings.HasPrefix(err.Error(), want) {
+	if want := "kill broker-b: there is no node \"broker-b\"; this target has namesrv, broker-a, and roles such as"; err == nil ||
+		!strings.HasPrefix(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
 	if err := fault(t.Context(), &externalCluster{}, faults.Kill, "x", 0); !errors.Is(err, ErrUnmanaged) {
@@ -323,7 +324,8 @@ func TestStartCrashedNode(t *testing.T) {
 		if pid := node(c, "broker-a").PID; pid != 0 {
 			t.Errorf("a node that is down has process %d", pid)
 		}
-		if err := fault(t.Context(), c, faults.Kill, "broker-a", 0); err == nil || err.Error() != "kill broker-a: broker-a is not running" {
+		if err := fault(t.Context(), c, faults.Kill, "broker-a", 0); err == nil ||
+			err.Error() != "kill broker-a: broker-a is not running" {
 			t.Errorf("a node that is down: %v", err)
 		}
 		if err := fault(t.Context(), c, faults.Start, target, 0); err != nil || !running(node(c, "broker-a").PID) {

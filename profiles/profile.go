@@ -88,7 +88,9 @@ func (p *Profile) HasJavaProxy() bool {
 // ServesOnlyGRPC reports whether the profile says that its endpoints are gRPC ports, or starts Java's proxy in local
 // mode, which forwards no remoting request.
 func (p *Profile) ServesOnlyGRPC() bool {
-	return p.EndpointProtocol == GRPC || slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool { return n.WithProxy && p.spec().KindOf(&n) == Java })
+	return p.EndpointProtocol == GRPC || slices.ContainsFunc(p.Nodes, func(n NodeSpec) bool {
+		return n.WithProxy && p.spec().KindOf(&n) == Java
+	})
 }
 
 // SetProxySetting sets a key for all proxies, in place of any value that the profile has for it.

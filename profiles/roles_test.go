@@ -140,7 +140,8 @@ func (w *fakeCluster) respond(address string, request *protocol.Command) (protoc
 			}
 		}
 		body, err := json.Marshal(map[string]any{"syncStateSet": inSync, "syncStateSetEpoch": 1})
-		return &protocol.GetReplicaInfoResponseHeader{MasterAddress: w.masters[group], MasterEpoch: 7, MasterBrokerID: int64(master)}, body, err
+		return &protocol.GetReplicaInfoResponseHeader{MasterAddress: w.masters[group], MasterEpoch: 7,
+			MasterBrokerID: int64(master)}, body, err
 	case protocol.CodeGetBrokerRuntimeInfo:
 		return nil, []byte(`{"table":{"commitLogMaxOffset":"42"}}`), nil
 	}
@@ -154,7 +155,9 @@ func startWithControllers(t *testing.T, syncAfter int, change func(*Options)) (C
 		t.Fatal(err)
 	}
 	w := &fakeCluster{dir: t.TempDir(), masters: map[string]string{}, syncAfter: syncAfter}
-	opt := Options{Dir: w.dir, Data: t.TempDir(), Admin: fakeAdmin(w.respond), Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=node"}}
+	opt := Options{
+		Dir: w.dir, Data: t.TempDir(), Admin: fakeAdmin(w.respond), Command: []string{os.Args[0]}, Env: []string{fakeModeEnv + "=node"},
+	}
 	if change != nil {
 		change(&opt)
 	}
@@ -325,8 +328,11 @@ func TestCheckFault(t *testing.T) {
 		}
 	}
 	single, _ := Load("go-single")
-	for target, want := range map[string]string{"any slave": "go-single has no slave", "controller leader": "go-single has 0 controllers"} {
-		if err := single.CheckFault(faults.Fault{Action: faults.Kill, Target: target}); err == nil || !strings.Contains(err.Error(), want) {
+	for target, want := range map[string]string{
+		"any slave": "go-single has no slave", "controller leader": "go-single has 0 controllers",
+	} {
+		if err := single.CheckFault(faults.Fault{Action: faults.Kill, Target: target}); err == nil ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", target, err)
 		}
 	}

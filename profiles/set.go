@@ -122,7 +122,9 @@ func IsKey(path string, external bool) bool {
 }
 
 // locatorKeys are the keys that do not affect what is measured.
-var locatorKeys = []string{"namesrv", "endpoint", "cluster", "tlsCA", "tlsCert", "tlsKey", "maxDisk", "namespace", "pods.selector", "pods.namespace"}
+var locatorKeys = []string{
+	"namesrv", "endpoint", "cluster", "tlsCA", "tlsCert", "tlsKey", "maxDisk", "namespace", "pods.selector", "pods.namespace",
+}
 
 // KeysIn returns the keys of p among path=value entries, and those of them that do not affect what is measured.
 func (p *Profile) KeysIn(sets []string) (keys, locators []string) {

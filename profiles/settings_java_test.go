@@ -32,7 +32,8 @@ func TestSettingsOfRealJars(t *testing.T) {
 			t.Errorf("%s: %v", p.Name, err)
 		}
 		err := check(map[string]string{"flushDiskTyp": "SYNC_FLUSH", "flushDiskType": "SYNC"})
-		if err == nil || !strings.Contains(err.Error(), "did you mean flushDiskType?") || !strings.Contains(err.Error(), "none of SYNC_FLUSH, ASYNC_FLUSH") {
+		if err == nil || !strings.Contains(err.Error(), "did you mean flushDiskType?") ||
+			!strings.Contains(err.Error(), "none of SYNC_FLUSH, ASYNC_FLUSH") {
 			t.Errorf("%s: %v", p.Name, err)
 		}
 	}

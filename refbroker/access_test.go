@@ -20,16 +20,20 @@ func TestDeleteTopicWithCredentials(t *testing.T) {
 		"authenticationEnabled": "true", "initAuthenticationUser": `{"username":"root","password":"root-secret"}`,
 		"innerClientAuthenticationCredentials": `{"accessKey":"node","secretKey":"node-secret"}`,
 	}})
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute, Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"}})
+	client := remoting.NewClient(remoting.ClientOptions{
+		Timeout: time.Minute, Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"},
+	})
 	defer client.Close()
 	ctx := t.Context()
 	names := admin.At(client, c.NameServer())
-	if resp, err := client.Invoke(ctx, c.Controllers()[0], &protocol.Command{Code: protocol.CodeCleanBrokerData}); err != nil || resp.Status != protocol.RespNoPermission {
+	if resp, err := client.Invoke(ctx, c.Controllers()[0], &protocol.Command{Code: protocol.CodeCleanBrokerData}); err != nil ||
+		resp.Status != protocol.RespNoPermission {
 		t.Errorf("a change at a controller: %v, %v", resp, err)
 	}
 	must(t, c.CreateTopic(ctx, "T", 1))
 	routed := func() (brokers []string) {
-		resp, err := names.Do(ctx, protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, &protocol.GetRouteInfoRequestHeader{Topic: "T"}))
+		resp, err := names.Do(ctx,
+			protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, &protocol.GetRouteInfoRequestHeader{Topic: "T"}))
 		if protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 			return nil
 		}
@@ -44,7 +48,8 @@ func TestDeleteTopicWithCredentials(t *testing.T) {
 	eventually(t, "the route has both brokers", func() bool { return len(routed()) == 2 })
 	for left := routed(); len(left) > 0; left = left[1:] {
 		for _, scope := range []string{"", "DefaultCluster", protocol.PrefixOneBroker + left[0]} {
-			if err := names.DeleteRoute(ctx, "T", scope); !protocol.IsResponseError(err, protocol.RespNoPermission) || !strings.Contains(err.Error(), "still has a route") {
+			if err := names.DeleteRoute(ctx, "T", scope); !protocol.IsResponseError(err, protocol.RespNoPermission) ||
+				!strings.Contains(err.Error(), "still has a route") {
 				t.Errorf("deleting the route in %q: %v", scope, err)
 			}
 		}

@@ -20,16 +20,22 @@ import (
 func TestClientGoAccess(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, refbroker.Config{Broker: map[string]string{
-		"authenticationEnabled": "true", "authorizationEnabled": "true", "initAuthenticationUser": `{"username":"root","password":"root-secret"}`,
+		"authenticationEnabled": "true", "authorizationEnabled": "true",
+		"initAuthenticationUser": `{"username":"root","password":"root-secret"}`,
 	}})
-	if _, err := newProducer(t, c).SendSync(context.Background(), text("Access", "m")); err == nil || !strings.Contains(err.Error(), "username cannot be null") {
+	if _, err := newProducer(t, c).SendSync(context.Background(), text("Access", "m")); err == nil ||
+		!strings.Contains(err.Error(), "username cannot be null") {
 		t.Errorf("without credentials: %v", err)
 	}
-	root := remoting.NewClient(remoting.ClientOptions{Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"}})
+	root := remoting.NewClient(remoting.ClientOptions{
+		Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"},
+	})
 	defer root.Close()
 	for _, cmd := range []protocol.Command{
-		{Code: protocol.CodeAuthCreateUser, Fields: protocol.Fields{{Key: "username", Value: "alice"}}, Body: []byte(`{"password":"alice-secret"}`)},
-		{Code: protocol.CodeAuthCreateACL, Fields: protocol.Fields{{Key: "subject", Value: "User:alice"}}, Body: []byte(`{"policies":[{"entries":[
+		{Code: protocol.CodeAuthCreateUser, Fields: protocol.Fields{{Key: "username", Value: "alice"}},
+			Body: []byte(`{"password":"alice-secret"}`)},
+		{Code: protocol.CodeAuthCreateACL, Fields: protocol.Fields{{Key: "subject", Value: "User:alice"}},
+			Body: []byte(`{"policies":[{"entries":[
 			{"resource":"Topic:Access","actions":["Pub","Sub","Get"],"decision":"Allow"},{"resource":"Group:g","actions":["Sub"],"decision":"Allow"}]}]}`)},
 	} {
 		if resp, err := root.Invoke(t.Context(), c.Brokers()[0].Addr, &cmd); err != nil || resp.Status != protocol.RespSuccess {

@@ -80,7 +80,8 @@ func TestPortMapping(t *testing.T) {
 			}
 			checkRemotingClients(t, c, names.Addr(), broker.Addr())
 			client, _ := proxytest.Dial(t, grpc.Addr(), "c")
-			if sent, err := client.SendMessage(t.Context(), proxytest.SendRequest("NORMAL", "NORMAL", nil)); err != nil || sent.GetStatus().GetCode() != v2.Code_OK {
+			if sent, err := client.SendMessage(t.Context(), proxytest.SendRequest("NORMAL", "NORMAL", nil)); err != nil ||
+				sent.GetStatus().GetCode() != v2.Code_OK {
 				t.Fatalf("%v, %v", sent, err)
 			}
 			receiveTwice(t, client, "NORMAL")
@@ -91,7 +92,8 @@ func TestPortMapping(t *testing.T) {
 func checkGRPCRoute(t *testing.T, addr string) {
 	t.Helper()
 	client, _ := proxytest.Dial(t, addr, "c")
-	route, err := client.QueryRoute(t.Context(), &v2.QueryRouteRequest{Topic: &v2.Resource{Name: "NORMAL"}, Endpoints: proxytest.Endpoints(addr)})
+	route, err := client.QueryRoute(t.Context(),
+		&v2.QueryRouteRequest{Topic: &v2.Resource{Name: "NORMAL"}, Endpoints: proxytest.Endpoints(addr)})
 	if err != nil || len(route.GetMessageQueues()) != 1 {
 		t.Fatalf("%v, %v", route, err)
 	}
@@ -138,7 +140,8 @@ func checkRemotingClients(t *testing.T, c *refbroker.Cluster, names, broker stri
 func TestAdvertise(t *testing.T) {
 	t.Parallel()
 	for advertise, want := range map[string]string{
-		"192.0.2.1": "192.0.2.1:PORT", "[fd00::1]": "[fd00::1]:PORT", "[fd00::1]:7": "[fd00::1]:7", "only..outside:7": "only..outside:7",
+		"192.0.2.1": "192.0.2.1:PORT", "[fd00::1]": "[fd00::1]:PORT", "[fd00::1]:7": "[fd00::1]:7",
+		"only..outside:7": "only..outside:7",
 	} {
 		c := startCluster(t, refbroker.Config{Advertise: advertise})
 		_, port, _ := net.SplitHostPort(c.Brokers()[0].Addr)
@@ -149,7 +152,8 @@ func TestAdvertise(t *testing.T) {
 		}
 	}
 	for _, cfg := range []refbroker.Config{
-		{Advertise: ":7"}, {Advertise: "h:x"}, {Advertise: "h:65536"}, {Advertise: "h:7/x"}, {Advertise: "fd00::1"}, {Advertise: "h:7", Slaves: 1},
+		{Advertise: ":7"}, {Advertise: "h:x"}, {Advertise: "h:65536"}, {Advertise: "h:7/x"}, {Advertise: "fd00::1"},
+		{Advertise: "h:7", Slaves: 1},
 	} {
 		if c, err := refbroker.Start(t.Context(), cfg); err == nil {
 			t.Errorf("%s is accepted", cfg.Advertise)

@@ -116,7 +116,9 @@ func (b *inbox) bodies() []string {
 
 type handler = func(context.Context, ...*primitive.MessageExt) (consumer.ConsumeResult, error)
 
-func newConsumer(t *testing.T, c *refbroker.Cluster, group, topic, tags string, h handler, options ...consumer.Option) rocketmq.PushConsumer {
+func newConsumer(
+	t *testing.T, c *refbroker.Cluster, group, topic, tags string, h handler, options ...consumer.Option,
+) rocketmq.PushConsumer {
 	t.Helper()
 	pc, err := rocketmq.NewPushConsumer(append([]consumer.Option{
 		consumer.WithNameServer([]string{c.NameServer()}), consumer.WithInstance(instance()), consumer.WithGroupName(group),
@@ -150,7 +152,8 @@ func TestClientGoSends(t *testing.T) {
 	c := startCluster(t, refbroker.Config{})
 	p := newProducer(t, c)
 	result := send(t, p, text("T", "sync"))
-	if len(result.OffsetMsgID) != 32 || result.MsgID == "" || result.MessageQueue.BrokerName != "broker-a" || result.RegionID != "DefaultRegion" {
+	if len(result.OffsetMsgID) != 32 || result.MsgID == "" || result.MessageQueue.BrokerName != "broker-a" ||
+		result.RegionID != "DefaultRegion" {
 		t.Errorf("result %+v", result)
 	}
 	send(t, p, text("T", "batch 1"), text("T", "batch 2"))
@@ -366,7 +369,8 @@ func TestClientGoResumesAfterRestart(t *testing.T) {
 		if err := first.(interface{ PersistConsumerOffset() error }).PersistConsumerOffset(); err != nil {
 			t.Fatal(err)
 		}
-		resp := mustInvoke(t, c.Brokers()[0].Addr, protocol.CodeQueryConsumerOffset, "consumerGroup", "g", "topic", "T", "queueId", queue)
+		resp := mustInvoke(t, c.Brokers()[0].Addr, protocol.CodeQueryConsumerOffset, "consumerGroup", "g", "topic", "T",
+			"queueId", queue)
 		offset, _ := resp.Fields.Get("offset")
 		return offset == "1"
 	})

@@ -52,12 +52,14 @@ func verdict(body, when string) primitive.LocalTransactionState {
 func TestClientGoTransactions(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, refbroker.Config{Broker: map[string]string{
-		"transactionTimeOut": "3600000", "transactionCheckInterval": "100", "transactionOpBatchInterval": "50", "endTransactionThreadPoolNums": "1",
+		"transactionTimeOut": "3600000", "transactionCheckInterval": "100", "transactionOpBatchInterval": "50",
+		"endTransactionThreadPoolNums": "1",
 	}})
 	createTopic(t, c, "T", 2)
 	v := &transactionListener{}
 	p, err := rocketmq.NewTransactionProducer(v,
-		producer.WithNameServer([]string{c.NameServer()}), producer.WithInstanceName(instance()), producer.WithGroupName("transactions"),
+		producer.WithNameServer([]string{c.NameServer()}), producer.WithInstanceName(instance()),
+		producer.WithGroupName("transactions"),
 		producer.WithSendMsgTimeout(time.Minute))
 	if err != nil {
 		t.Fatal(err)

@@ -113,7 +113,8 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 		return nil, fmt.Errorf("start cluster: %d slaves and %d controllers, want 0 to %d", cfg.Slaves, cfg.Controllers, maxReplicas)
 	}
 	if cfg.MaxDelay < 0 || cfg.MaxDelay%time.Second != 0 {
-		return nil, fmt.Errorf("start cluster: the max delay is %s, want whole seconds such as 1s, the unit of delay levels", cfg.MaxDelay)
+		return nil, fmt.Errorf("start cluster: the max delay is %s, want whole seconds such as 1s, the unit of delay levels",
+			cfg.MaxDelay)
 	}
 	c := &Cluster{cfg: cfg, hooks: remoting.Hooks{Network: cfg.Network, Interceptors: new(remoting.Interceptors)}}
 	if err := c.start(ctx); err != nil {

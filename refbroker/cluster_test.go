@@ -86,13 +86,16 @@ func TestNoGoroutineLeak(t *testing.T) {
 // TestLongMessage sends and pops a message that is longer than frames are by default.
 func TestLongMessage(t *testing.T) {
 	t.Setenv("JAVA_OPT", "-Dcom.rocketmq.remoting.frameMaxLength=33554432")
-	c := startCluster(t, refbroker.Config{Broker: map[string]string{"maxMessageSize": "25165824", "mappedFileSizeCommitLog": "33554432"}})
+	c := startCluster(t,
+		refbroker.Config{Broker: map[string]string{"maxMessageSize": "25165824", "mappedFileSizeCommitLog": "33554432"}})
 	body := bytes.Repeat([]byte("0123456789"), 2<<20)
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer client.Close()
-	resp, err := client.Invoke(t.Context(), c.Brokers()[0].Addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: body, Header: &protocol.SendMessageRequestHeader{
-		ProducerGroup: "P", Topic: "Popped", DefaultTopic: "TBW102", DefaultTopicQueueNums: 4, QueueID: -1, BornTimestamp: time.Now().UnixMilli(),
-	}})
+	resp, err := client.Invoke(t.Context(), c.Brokers()[0].Addr,
+		&protocol.Command{Code: protocol.CodeSendMessageV2, Body: body, Header: &protocol.SendMessageRequestHeader{
+			ProducerGroup: "P", Topic: "Popped", DefaultTopic: "TBW102", DefaultTopicQueueNums: 4, QueueID: -1,
+			BornTimestamp: time.Now().UnixMilli(),
+		}})
 	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("%v %+v", err, resp)
 	}

@@ -87,7 +87,9 @@ func TestCreateTopicAndGroup(t *testing.T) {
 	group := protocol.NewSubscriptionGroupConfig("G")
 	group.RetryMaxTimes = 3
 	must(t, errors.Join(c.CreateTopic(t.Context(), "T", 5, "message.type=FIFO"), c.CreateGroup(t.Context(), group)))
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute, Credentials: &protocol.Credentials{AccessKey: "node", SecretKey: "secret"}})
+	client := remoting.NewClient(remoting.ClientOptions{
+		Timeout: time.Minute, Credentials: &protocol.Credentials{AccessKey: "node", SecretKey: "secret"},
+	})
 	defer client.Close()
 	for _, b := range c.Brokers() {
 		topic, topicErr := admin.At(client, b.Addr).TopicConfig(t.Context(), "T")

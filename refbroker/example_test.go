@@ -26,7 +26,8 @@ func ExampleStart() {
 	nameServer := []string{cluster.NameServer()}
 
 	p, err := producer.NewDefaultProducer(
-		producer.WithNameServer(nameServer), producer.WithGroupName("shop"), producer.WithInstanceName("example-producer"), producer.WithSendMsgTimeout(time.Minute))
+		producer.WithNameServer(nameServer), producer.WithGroupName("shop"), producer.WithInstanceName("example-producer"),
+		producer.WithSendMsgTimeout(time.Minute))
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -24,7 +24,8 @@ import (
 // ourHeaders has our names of Java's request headers, without "RequestHeader", where they differ. An empty name
 // means that the request is not supported, or has no fields here.
 var ourHeaders = map[string]string{
-	"CreateAcl": "ACL", "GetAcl": "ACL", "UpdateAcl": "ACL", "CreateUser": "User", "DeleteUser": "User", "GetUser": "User", "UpdateUser": "User",
+	"CreateAcl": "ACL", "GetAcl": "ACL", "UpdateAcl": "ACL", "CreateUser": "User", "DeleteUser": "User", "GetUser": "User",
+	"UpdateUser":  "User",
 	"DeleteTopic": "Topic", "GetTopicStatsInfo": "Topic", "QueryTopicConsumeByWho": "Topic", "RegisterTopic": "Topic",
 	"GetEarliestMsgStoretime": "TopicQueue", "GetMaxOffset": "TopicQueue", "GetMinOffset": "TopicQueue",
 	"DeleteKVConfig": "KVConfig", "GetKVConfig": "KVConfig", "GetKVListByNamespace": "KVConfig", "PutKVConfig": "KVConfig",

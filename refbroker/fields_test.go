@@ -111,7 +111,8 @@ var loadSource = sync.OnceValues(func() (*source, error) {
 		s.packages[p.Name] = p.Types
 		for _, file := range p.Syntax {
 			for _, decl := range file.Decls {
-				if f, ok := decl.(*ast.FuncDecl); ok && f.Body != nil && p.Name != "brokertest" && (p.Name != "protocol" || !codecFunction.MatchString(f.Name.Name)) {
+				if f, ok := decl.(*ast.FuncDecl); ok && f.Body != nil && p.Name != "brokertest" &&
+					(p.Name != "protocol" || !codecFunction.MatchString(f.Name.Name)) {
 					s.addFunction(p.TypesInfo, f.Name.Name, f.Body)
 				}
 			}
@@ -190,7 +191,8 @@ func (s *source) requestTypes() []types.Type {
 	all := slices.Clone(s.bodies)
 	scope := s.packages["protocol"].Scope()
 	for _, name := range scope.Names() {
-		if t, ok := scope.Lookup(name).(*types.TypeName); ok && !t.IsAlias() && strings.HasSuffix(name, "Header") && !strings.Contains(name, "Response") {
+		if t, ok := scope.Lookup(name).(*types.TypeName); ok && !t.IsAlias() && strings.HasSuffix(name, "Header") &&
+			!strings.Contains(name, "Response") {
 			all = append(all, t.Type())
 		}
 	}
@@ -249,7 +251,8 @@ func TestRequestFields(t *testing.T) {
 }
 
 // startsNode matches the names of functions that validate settings or read them once.
-var startsNode = regexp.MustCompile(`^(?i:new|open|load|build|start|bind|geometry|usePool|addSystemTopics|registerHandlers|validateR|Check$|checkFrameLimit)`)
+var startsNode = regexp.MustCompile(
+	`^(?i:new|open|load|build|start|bind|geometry|usePool|addSystemTopics|registerHandlers|validateR|Check$|checkFrameLimit)`)
 
 // Each setting of each kind of node is read while the node runs, or else its update is rejected.
 func TestSettingUpdates(t *testing.T) {
@@ -274,23 +277,24 @@ func TestSettingUpdates(t *testing.T) {
 			t.Fatal(err)
 		}
 		applied, rejected := 0, 0
-		walk(s.packages[node.pkg].Scope().Lookup("Config").Type(), map[types.Type]bool{}, func(_ string, field *types.Var, tag reflect.StructTag) {
-			key := tag.Get("conf")
-			switch {
-			case key == "":
-			case slices.Contains(node.dynamic, key):
-				applied++
-				if !slices.ContainsFunc(s.readers[field], func(f string) bool { return !startsNode.MatchString(f) }) {
-					t.Errorf("%s.DynamicKeys has %s, which only %v read", node.pkg, key, s.readers[field])
+		walk(s.packages[node.pkg].Scope().Lookup("Config").Type(), map[types.Type]bool{},
+			func(_ string, field *types.Var, tag reflect.StructTag) {
+				key := tag.Get("conf")
+				switch {
+				case key == "":
+				case slices.Contains(node.dynamic, key):
+					applied++
+					if !slices.ContainsFunc(s.readers[field], func(f string) bool { return !startsNode.MatchString(f) }) {
+						t.Errorf("%s.DynamicKeys has %s, which only %v read", node.pkg, key, s.readers[field])
+					}
+				default:
+					rejected++
+					err := a.UpdateConfig(t.Context(), node.kind, key, otherValue(cmp.Or(before[key], tlsDefaults[key]), tag))
+					if !protocol.IsResponseError(err, protocol.RespInvalidParameter, protocol.RespNoPermission) {
+						t.Errorf("update of %s in %s: %v", key, node.pkg, err)
+					}
 				}
-			default:
-				rejected++
-				err := a.UpdateConfig(t.Context(), node.kind, key, otherValue(cmp.Or(before[key], tlsDefaults[key]), tag))
-				if !protocol.IsResponseError(err, protocol.RespInvalidParameter, protocol.RespNoPermission) {
-					t.Errorf("update of %s in %s: %v", key, node.pkg, err)
-				}
-			}
-		})
+			})
 		if after, err := a.Config(t.Context(), node.kind); err != nil || !maps.Equal(before, after) {
 			t.Errorf("rejected updates have changed %s: %v, %v", node.pkg, after, err)
 		}
@@ -299,7 +303,9 @@ func TestSettingUpdates(t *testing.T) {
 		}
 		t.Logf("%s: %d settings are applied, and %d rejected", node.pkg, applied, rejected)
 	}
-	for key, value := range map[string]string{"brokerIP1": "127.0.0.2", "listenPort": "7", "advertisedPort": "7", "brokerRole": "ASYNC_MASTER"} {
+	for key, value := range map[string]string{
+		"brokerIP1": "127.0.0.2", "listenPort": "7", "advertisedPort": "7", "brokerRole": "ASYNC_MASTER",
+	} {
 		if err := admin.At(client, c.Brokers()[0].Addr).UpdateConfig(t.Context(), admin.Broker, key, value); err == nil {
 			t.Errorf("%s has changed under controllers", key)
 		}

@@ -83,19 +83,23 @@ func FuzzRemotingPorts(f *testing.F) {
 		client = "topic=T,consumerGroup=g,producerGroup=p,queueId=0,queueOffset=0,offset=0,commitOffset=0,maxMsgNums=1,sysFlag=0,"
 	)
 	for code, seed := range map[protocol.RequestCode][2]string{
-		protocol.CodeRegisterBroker:              {node + "compressed=false", `{"topicConfigSerializeWrapper":{"topicConfigTable":{"U":{"topicName":"U"},"V":null}}}`},
-		protocol.CodeRegisterTopicInNamesrv:      {"topic=U", `{"queueDatas":[{"brokerName":"broker-a","readQueueNums":-1},null]}`},
-		protocol.CodeBrokerHeartbeat:             {node + "epoch=1,maxOffset=-1,heartbeatTimeoutMills=1"},
-		protocol.CodeControllerApplyBrokerID:     {node + "appliedBrokerId=1,registerCheckCode=a;1"},
-		protocol.CodeControllerElectMaster:       {node + "designateElect=true"},
-		protocol.CodeControllerAlterSyncStateSet: {node + "masterBrokerId=1,masterEpoch=1", `{"syncStateSet":[1,2],"syncStateSetEpoch":1}`},
-		protocol.CodeSendMessageV2:               {"a=p,b=T,c=TBW102,d=4,e=0,f=0,g=1,h=0,i=TAGS\x01a\x02DELAY\x011", "m"},
-		protocol.CodePullMessage:                 {client + "suspendTimeoutMillis=0,subVersion=0,subscription=*,expressionType=TAG"},
-		protocol.CodePopMessage:                  {client + "invisibleTime=1000,pollTime=0,bornTime=1,initMode=0"},
-		protocol.CodeAckMessage:                  {client + "extraInfo=0 1 1000 0 0 broker-a 0 0"},
-		protocol.CodeEndTransaction:              {client + "tranStateTableOffset=0,commitLogOffset=0,commitOrRollback=8,msgId=m"},
-		protocol.CodeHeartBeat:                   {"", `{"clientID":"c","consumerDataSet":[{"groupName":"g","subscriptionDataSet":[{"topic":"T"},null]}]}`},
-		protocol.CodeLockBatchMQ:                 {"", `{"consumerGroup":"g","clientId":"c","mqSet":[{"topic":"T","brokerName":"broker-a"},null]}`},
+		protocol.CodeRegisterBroker: {node + "compressed=false",
+			`{"topicConfigSerializeWrapper":{"topicConfigTable":{"U":{"topicName":"U"},"V":null}}}`},
+		protocol.CodeRegisterTopicInNamesrv:  {"topic=U", `{"queueDatas":[{"brokerName":"broker-a","readQueueNums":-1},null]}`},
+		protocol.CodeBrokerHeartbeat:         {node + "epoch=1,maxOffset=-1,heartbeatTimeoutMills=1"},
+		protocol.CodeControllerApplyBrokerID: {node + "appliedBrokerId=1,registerCheckCode=a;1"},
+		protocol.CodeControllerElectMaster:   {node + "designateElect=true"},
+		protocol.CodeControllerAlterSyncStateSet: {node + "masterBrokerId=1,masterEpoch=1",
+			`{"syncStateSet":[1,2],"syncStateSetEpoch":1}`},
+		protocol.CodeSendMessageV2:  {"a=p,b=T,c=TBW102,d=4,e=0,f=0,g=1,h=0,i=TAGS\x01a\x02DELAY\x011", "m"},
+		protocol.CodePullMessage:    {client + "suspendTimeoutMillis=0,subVersion=0,subscription=*,expressionType=TAG"},
+		protocol.CodePopMessage:     {client + "invisibleTime=1000,pollTime=0,bornTime=1,initMode=0"},
+		protocol.CodeAckMessage:     {client + "extraInfo=0 1 1000 0 0 broker-a 0 0"},
+		protocol.CodeEndTransaction: {client + "tranStateTableOffset=0,commitLogOffset=0,commitOrRollback=8,msgId=m"},
+		protocol.CodeHeartBeat: {"",
+			`{"clientID":"c","consumerDataSet":[{"groupName":"g","subscriptionDataSet":[{"topic":"T"},null]}]}`},
+		protocol.CodeLockBatchMQ: {"",
+			`{"consumerGroup":"g","clientId":"c","mqSet":[{"topic":"T","brokerName":"broker-a"},null]}`},
 	} {
 		f.Add(int16(code), seed[0], seed[1])
 	}
@@ -137,7 +141,9 @@ func FuzzGRPCPort(f *testing.F) {
 	group := &v2.Resource{Name: "g"}
 	for _, seed := range []proto.Message{
 		&emptypb.Empty{}, proxytest.SendRequest("T", "m", nil),
-		&v2.AckMessageRequest{Group: group, Topic: topic, Entries: []*v2.AckMessageEntry{{ReceiptHandle: "0 1 1000 0 0 broker-a 0 0 0"}}},
+		&v2.AckMessageRequest{
+			Group: group, Topic: topic, Entries: []*v2.AckMessageEntry{{ReceiptHandle: "0 1 1000 0 0 broker-a 0 0 0"}},
+		},
 		&v2.ReceiveMessageRequest{Group: group, MessageQueue: &v2.MessageQueue{Topic: topic}, BatchSize: 1, AutoRenew: true},
 		&v2.TelemetryCommand{Command: &v2.TelemetryCommand_Settings{Settings: &v2.Settings{PubSub: &v2.Settings_Subscription{}}}},
 	} {

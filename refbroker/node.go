@@ -275,7 +275,8 @@ func (c *Cluster) applyAdvertise(own *broker.Config) error {
 		return fmt.Errorf("the advertised address is %q, want host or host:port, with an IPv6 address in brackets", c.cfg.Advertise)
 	}
 	if ip, _ := netip.ParseAddr(u.Hostname()); ip.IsUnspecified() {
-		return fmt.Errorf("the advertised address is %q, want the address at which clients reach the broker, such as 127.0.0.1", c.cfg.Advertise)
+		return fmt.Errorf("the advertised address is %q, want the address at which clients reach the broker, such as 127.0.0.1",
+			c.cfg.Advertise)
 	}
 	own.BrokerIP1 = strings.TrimSuffix(u.Host, ":"+u.Port())
 	return nil

@@ -55,7 +55,8 @@ func popUntil(t *testing.T, c *refbroker.Cluster, handle func(m *protocol.Messag
 func TestPopFailover(t *testing.T) {
 	t.Parallel()
 	const count = 20
-	c := startCluster(t, refbroker.Config{Slaves: 1, Controllers: 1, Broker: map[string]string{"timerPrecisionMs": "100", "reviveInterval": "50"}})
+	c := startCluster(t,
+		refbroker.Config{Slaves: 1, Controllers: 1, Broker: map[string]string{"timerPrecisionMs": "100", "reviveInterval": "50"}})
 	left := map[string]bool{}
 	for i := range count {
 		body := fmt.Sprint("m", i)
@@ -95,9 +96,11 @@ func sendTo(t *testing.T, c *refbroker.Cluster, topic, body string) {
 		if err != nil {
 			return false
 		}
-		resp, err := client.Invoke(t.Context(), master.Addr, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
-			ProducerGroup: "P", Topic: topic, DefaultTopic: "TBW102", DefaultTopicQueueNums: 4, QueueID: -1, BornTimestamp: time.Now().UnixMilli(),
-		}})
+		resp, err := client.Invoke(t.Context(), master.Addr,
+			&protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
+				ProducerGroup: "P", Topic: topic, DefaultTopic: "TBW102", DefaultTopicQueueNums: 4, QueueID: -1,
+				BornTimestamp: time.Now().UnixMilli(),
+			}})
 		return err == nil && resp.Status == protocol.RespSuccess
 	})
 }

@@ -27,7 +27,9 @@ import (
 // that it does not acknowledge.
 func TestClusterProxy(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, refbroker.Config{Proxy: true, Broker: map[string]string{"brokerClusterName": "Mine", "timerPrecisionMs": "100", "reviveInterval": "100"}})
+	c := startCluster(t, refbroker.Config{
+		Proxy: true, Broker: map[string]string{"brokerClusterName": "Mine", "timerPrecisionMs": "100", "reviveInterval": "100"},
+	})
 	client, _ := proxytest.Dial(t, c.Proxy(), "c")
 	group := "messages"
 	for kind, change := range map[string]func(*v2.SystemProperties){
@@ -45,7 +47,8 @@ func TestClusterProxy(t *testing.T) {
 			}
 			if kind == "TRANSACTION" {
 				ended, err := client.EndTransaction(t.Context(), &v2.EndTransactionRequest{
-					Topic: &v2.Resource{Name: kind}, TransactionId: sent.GetEntries()[0].GetTransactionId(), Resolution: v2.TransactionResolution_COMMIT,
+					Topic: &v2.Resource{Name: kind}, TransactionId: sent.GetEntries()[0].GetTransactionId(),
+					Resolution: v2.TransactionResolution_COMMIT,
 				})
 				if err != nil || ended.GetStatus().GetCode() != v2.Code_OK {
 					t.Fatalf("%v, %v", ended, err)
@@ -60,7 +63,8 @@ func TestClusterProxy(t *testing.T) {
 // of that type.
 func makeTopic(t *testing.T, broker, kind string) {
 	t.Helper()
-	mustInvoke(t, broker, protocol.CodeUpdateAndCreateTopic, "topic", kind, "defaultTopic", "TBW102", "readQueueNums", "1", "writeQueueNums", "1",
+	mustInvoke(t, broker, protocol.CodeUpdateAndCreateTopic, "topic", kind, "defaultTopic", "TBW102", "readQueueNums", "1",
+		"writeQueueNums", "1",
 		"perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false", "attributes", "+message.type="+kind)
 }
 
@@ -69,13 +73,15 @@ func receiveTwice(t *testing.T, client v2.MessagingServiceClient, topic string) 
 	t.Helper()
 	where := &v2.Resource{Name: topic}
 	group := &v2.Resource{Name: "g" + topic}
-	for attempt, postponed := range []time.Duration{time.Second, time.Minute} { // the first time it is delivered again, the second time it is acknowledged before that
+	// the first time it is delivered again, the second time it is acknowledged before that
+	for attempt, postponed := range []time.Duration{time.Second, time.Minute} {
 		m := receiveOne(t, client, where, group)
 		if string(m.GetBody()) != topic || m.GetSystemProperties().GetDeliveryAttempt() != int32(attempt)+1 {
 			t.Errorf("attempt %d: %v", attempt+1, m)
 		}
 		again, err := client.ChangeInvisibleDuration(t.Context(), &v2.ChangeInvisibleDurationRequest{
-			Topic: where, Group: group, ReceiptHandle: m.GetSystemProperties().GetReceiptHandle(), InvisibleDuration: durationpb.New(postponed),
+			Topic: where, Group: group, ReceiptHandle: m.GetSystemProperties().GetReceiptHandle(),
+			InvisibleDuration: durationpb.New(postponed),
 		})
 		if err != nil || again.GetStatus().GetCode() != v2.Code_OK {
 			t.Fatalf("postpone: %v, %v", again, err)
@@ -83,7 +89,8 @@ func receiveTwice(t *testing.T, client v2.MessagingServiceClient, topic string) 
 		if attempt == 0 {
 			continue
 		}
-		acked, err := client.AckMessage(t.Context(), &v2.AckMessageRequest{Topic: where, Group: group, Entries: []*v2.AckMessageEntry{{ReceiptHandle: again.GetReceiptHandle()}}})
+		acked, err := client.AckMessage(t.Context(),
+			&v2.AckMessageRequest{Topic: where, Group: group, Entries: []*v2.AckMessageEntry{{ReceiptHandle: again.GetReceiptHandle()}}})
 		if code := acked.GetStatus().GetCode(); err != nil || code != v2.Code_OK {
 			t.Errorf("acknowledge: %v, %v", acked, err)
 		}
@@ -183,7 +190,8 @@ func TestPollsOfDepartedConsumer(t *testing.T) {
 			})
 			awaitHeld := func(n int) {
 				eventually(t, fmt.Sprint(n, " held pops"), func() bool {
-					resp := mustInvoke(t, c.Brokers()[0].Addr, protocol.CodePollingInfo, "consumerGroup", "g", "topic", "NORMAL", "queueId", "-1")
+					resp := mustInvoke(t, c.Brokers()[0].Addr, protocol.CodePollingInfo, "consumerGroup", "g", "topic", "NORMAL",
+						"queueId", "-1")
 					return resp.Fields[0].Value == strconv.Itoa(n)
 				})
 			}
@@ -192,7 +200,8 @@ func TestPollsOfDepartedConsumer(t *testing.T) {
 			defer cancel()
 			for range polls {
 				if _, err := old.ReceiveMessage(ctx, &v2.ReceiveMessageRequest{
-					Group: group, MessageQueue: &v2.MessageQueue{Topic: topic}, InvisibleDuration: durationpb.New(time.Hour), LongPollingTimeout: durationpb.New(time.Hour),
+					Group: group, MessageQueue: &v2.MessageQueue{Topic: topic}, InvisibleDuration: durationpb.New(time.Hour),
+					LongPollingTimeout: durationpb.New(time.Hour),
 				}); err != nil {
 					t.Fatal(err)
 				}
@@ -264,11 +273,14 @@ func TestRejectedFields(t *testing.T) {
 	want(v2.Code_BAD_REQUEST, "cannot be delayed", sent.GetStatus(), err)
 	sent, err = client.SendMessage(ctx, proxytest.SendRequest("NORMAL", "x", func(s *v2.SystemProperties) { s.LiteTopic = lite }))
 	want(v2.Code_NOT_IMPLEMENTED, "lite topic", sent.GetStatus(), err)
-	acked, err := client.AckMessage(ctx, &v2.AckMessageRequest{Topic: topic, Group: group, Entries: []*v2.AckMessageEntry{{LiteTopic: lite}}})
+	acked, err := client.AckMessage(ctx,
+		&v2.AckMessageRequest{Topic: topic, Group: group, Entries: []*v2.AckMessageEntry{{LiteTopic: lite}}})
 	want(v2.Code_NOT_IMPLEMENTED, "lite topic", acked.GetEntries()[0].GetStatus(), err)
-	changed, err := client.ChangeInvisibleDuration(ctx, &v2.ChangeInvisibleDurationRequest{Topic: topic, Group: group, LiteTopic: lite})
+	changed, err := client.ChangeInvisibleDuration(ctx,
+		&v2.ChangeInvisibleDurationRequest{Topic: topic, Group: group, LiteTopic: lite})
 	want(v2.Code_NOT_IMPLEMENTED, "lite topic", changed.GetStatus(), err)
-	dead, err := client.ForwardMessageToDeadLetterQueue(ctx, &v2.ForwardMessageToDeadLetterQueueRequest{Topic: topic, Group: group, LiteTopic: lite})
+	dead, err := client.ForwardMessageToDeadLetterQueue(ctx,
+		&v2.ForwardMessageToDeadLetterQueueRequest{Topic: topic, Group: group, LiteTopic: lite})
 	want(v2.Code_NOT_IMPLEMENTED, "lite topic", dead.GetStatus(), err)
 
 	broker := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
@@ -277,11 +289,13 @@ func TestRejectedFields(t *testing.T) {
 		code protocol.RequestCode
 		key  string
 	}{
-		{protocol.CodePullMessage, "liteTopic"}, {protocol.CodePullMessage, "proxyFrowardClientId"}, {protocol.CodeAckMessage, "liteTopic"},
+		{protocol.CodePullMessage, "liteTopic"}, {protocol.CodePullMessage, "proxyFrowardClientId"}, {protocol.CodeAckMessage,
+			"liteTopic"},
 		{protocol.CodeChangeMessageInvisibleTime, "liteTopic"}, {protocol.CodeSearchOffsetByTimestamp, "liteTopic"},
 		{protocol.CodeNotification, "exp"}, {protocol.CodeQueryMessage, "indexType"},
 	} {
-		resp, err := broker.Invoke(ctx, c.Brokers()[0].Addr, &protocol.Command{Code: tc.code, Fields: protocol.Fields{{Key: tc.key, Value: "T"}}})
+		resp, err := broker.Invoke(ctx, c.Brokers()[0].Addr,
+			&protocol.Command{Code: tc.code, Fields: protocol.Fields{{Key: tc.key, Value: "T"}}})
 		if err != nil || resp.Status == protocol.RespSuccess || !strings.Contains(resp.Remark, tc.key+` "T" is not supported`) {
 			t.Errorf("%s with %s: %+v, %v", tc.code.Name(), tc.key, resp, err)
 		}

@@ -78,7 +78,8 @@ func TestAutoCreateLimits(t *testing.T) {
 	must(t, c.CreateTopic(t.Context(), "declared", 2, "message.type=FIFO"))
 	must(t, names.DeleteRoute(t.Context(), "declared", ""))
 	_, _ = names.Route(t.Context(), "declared")
-	if topic, err := broker.TopicConfig(t.Context(), "declared"); topic.WriteQueueNums != 2 || topic.Attributes["message.type"] != "FIFO" {
+	if topic, err := broker.TopicConfig(t.Context(), "declared"); topic.WriteQueueNums != 2 ||
+		topic.Attributes["message.type"] != "FIFO" {
 		t.Errorf("a lookup has changed a topic without a route: %+v, %v", topic, err)
 	}
 
@@ -111,7 +112,8 @@ func TestMaxDelay(t *testing.T) {
 		must(t, err)
 		return response.GetSettings().GetBackoffPolicy()
 	}
-	if next := policyOf("new").GetCustomizedBackoff().GetNext(); len(next) != 18 || next[0].GetSeconds() != 1 || next[17].GetSeconds() != 5 {
+	if next := policyOf("new").GetCustomizedBackoff().GetNext(); len(next) != 18 || next[0].GetSeconds() != 1 ||
+		next[17].GetSeconds() != 5 {
 		t.Errorf("the default retry intervals are %v", next)
 	}
 	if backoff := policyOf("exponential").GetExponentialBackoff(); backoff.GetMax().GetSeconds() != 5 {
@@ -121,7 +123,8 @@ func TestMaxDelay(t *testing.T) {
 	must(t, c.CreateTopic(t.Context(), "T", 1))
 	proxytest.SendUntilStored(t, client, "T")
 	stream, err := client.ReceiveMessage(t.Context(), &v2.ReceiveMessageRequest{
-		Group: &v2.Resource{Name: "new"}, MessageQueue: &v2.MessageQueue{Topic: &v2.Resource{Name: "T"}}, InvisibleDuration: durationpb.New(5 * time.Second),
+		Group: &v2.Resource{Name: "new"}, MessageQueue: &v2.MessageQueue{Topic: &v2.Resource{Name: "T"}},
+		InvisibleDuration: durationpb.New(5 * time.Second),
 	})
 	must(t, err)
 	if response, err := stream.Recv(); response.GetStatus().GetCode() != v2.Code_OK {

@@ -30,7 +30,8 @@ func stageIndexes(p results.LatencyPart) []int {
 
 // partLabel joins the names of a part's stages: "Broker queue + Store".
 func partLabel(l locale.Language, p results.LatencyPart) string {
-	names := l.Headings("Generator", "Network", "Proxy", "Broker queue", "Store", "Replication", "Delivery", "Consumer queue", "Processing")
+	names := l.Headings("Generator", "Network", "Proxy", "Broker queue", "Store", "Replication", "Delivery",
+		"Consumer queue", "Processing")
 	return strings.Join(present.Map(p.Stages, func(s results.Stage) string {
 		if i := slices.Index(stages, s); i >= 0 {
 			return names[i]
@@ -99,7 +100,11 @@ func selectBreakdowns(all []results.Breakdown) []results.Breakdown {
 }
 
 func (h pathHalf) table(l locale.Language, rows []results.Breakdown) doc.Table {
-	t := doc.Table{Caption: l.Sprintf("%s: mean time by stage", h.title), TextColumns: 2, Head: l.Headings("Phase", "Broker", "Total")}
+	t := doc.Table{
+		Caption:     l.Sprintf("%s: mean time by stage", h.title),
+		TextColumns: 2,
+		Head:        l.Headings("Phase", "Broker", "Total"),
+	}
 	columns := h.distinctParts(rows)
 	for _, p := range columns {
 		t.Head = append(t.Head, partLabel(l, p))
@@ -132,10 +137,15 @@ func breakdownSection(l locale.Language, d *results.Diagnosis) *doc.Section {
 		s.AddTables(h.table(l, shown))
 	}
 	if s.HasData() {
-		s.Lead = []string{l.Sprintf("These are the means of the successful messages. Sending ends with the acknowledgement, and receiving continues from there to the end of the handler. Store includes flushing. Stages that could not be separated are joined by +, and are hatched in the chart. A dash means that the time was not measured on its own.")}
+		s.Lead = []string{
+			l.Sprintf("These are the means of the successful messages. Sending ends with the acknowledgement, and receiving " +
+				"continues from there to the end of the handler. Store includes flushing. Stages that could not be separated are " +
+				"joined by +, and are hatched in the chart. A dash means that the time was not measured on its own."),
+		}
 	}
 	if len(shown) < len(d.Breakdown) {
-		s.Caveats = append(s.Caveats, l.Sprintf("Of %d combinations of phase and broker, %d are shown: the slowest ones, and the median broker of their phases. The HTML page also lists all of them.",
+		s.Caveats = append(s.Caveats, l.Sprintf("Of %d combinations of phase and broker, %d are shown: the slowest ones, "+
+			"and the median broker of their phases. The HTML page also lists all of them.",
 			len(d.Breakdown), len(shown)))
 		for _, h := range pathHalves(l) {
 			t := h.table(l, d.Breakdown)

@@ -15,7 +15,8 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 		Brief:  true,
 		Charts: []string{"broker-rate", "broker-latency", "broker-errors"},
 		Lead: []string{
-			l.Sprintf("The same messages as above, by the broker that was tried or that delivered them. A message is unattributed if no broker was tried, or if the driver does not know which."),
+			l.Sprintf("The same messages as above, by the broker that was tried or that delivered them. A message is " +
+				"unattributed if no broker was tried, or if the driver does not know which."),
 		},
 	}
 	for _, kind := range []struct{ op, caption string }{
@@ -36,7 +37,8 @@ func brokersSection(l locale.Language, rec *results.Record) *doc.Section {
 				name := brokerName(l, o.Broker)
 				errors := doc.Count(o.Failures())
 				errors = errors.If(o.Planned != 0) // the broker of a missing message is not known
-				t.AddIf(o.Failures() > 0, phaseName(l, p), name, doc.Count(o.Count+o.OneWay), errors, ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytes(&o))
+				t.AddIf(o.Failures() > 0, phaseName(l, p), name, doc.Count(o.Count+o.OneWay), errors,
+					ratePerSecond(o.Rate).If(!o.IsOneWay()), megabytes(&o))
 				if o.Latency.Count > 0 {
 					addLatency(l, rec, &times, o.Name, o.Latency, phaseName(l, p), name)
 				}

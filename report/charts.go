@@ -24,7 +24,9 @@ const maxSeries = 7
 // seriesByName returns one series for each key of the maps that of returns, in the order of the names, so that a
 // name has the same colour in the charts that share them. Of too many, it keeps those that depart most from the
 // others, and draws the range of the rest.
-func seriesByName[V any](g runReport, of func(timeline.Column) map[string]V, value func(timeline.Column, V) float64) []chart.Series {
+func seriesByName[V any](
+	g runReport, of func(timeline.Column) map[string]V, value func(timeline.Column, V) float64,
+) []chart.Series {
 	values := map[string]plotter.XYs{}
 	for i, c := range g.Columns {
 		for name, v := range of(c) {
@@ -159,7 +161,10 @@ func (g runReport) latencies(floor float64) chart.Unit {
 	if g.Zoomed || len(g.hidden) > 0 {
 		axis = chart.LatencyScale
 	}
-	return chart.Unit{Format: locale.Micros[float64], Axis: func(low, high float64) chart.Scale { return axis(min(low, floor), high) }}
+	return chart.Unit{
+		Format: locale.Micros[float64],
+		Axis:   func(low, high float64) chart.Scale { return axis(min(low, floor), high) },
+	}
 }
 
 // nonZero removes the series that have no value above zero.
@@ -214,22 +219,24 @@ func failed(o results.OpPoint) int64    { return o.Errors }
 
 func (g runReport) rateChart() *chart.Chart {
 	l := g.Lang
-	return g.withConsumerOutages(g.finishRates(g.newTimeChart("rate", l.Sprintf("Messages per second, planned and achieved"), chart.Send, nonZero(
-		chart.Series{Label: l.Sprintf("planned"), Style: chart.Reference, Points: g.RateCurve(timeline.Column.Planned)},
-		g.opSeries(l.Sprintf("acknowledged"), chart.Send, results.OpSend, succeeded),
-		g.opSeries(l.Sprintf("one-way"), chart.Send, results.OpSend, func(o results.OpPoint) int64 { return o.OneWay }),
-		g.opSeries(l.Sprintf("received"), chart.Receive, results.OpReceive, succeeded),
-		g.opSeries(l.Sprintf("failed"), chart.Failure, results.OpSend, failed),
-	)...), chart.Rates))
+	return g.withConsumerOutages(
+		g.finishRates(g.newTimeChart("rate", l.Sprintf("Messages per second, planned and achieved"), chart.Send, nonZero(
+			chart.Series{Label: l.Sprintf("planned"), Style: chart.Reference, Points: g.RateCurve(timeline.Column.Planned)},
+			g.opSeries(l.Sprintf("acknowledged"), chart.Send, results.OpSend, succeeded),
+			g.opSeries(l.Sprintf("one-way"), chart.Send, results.OpSend, func(o results.OpPoint) int64 { return o.OneWay }),
+			g.opSeries(l.Sprintf("received"), chart.Receive, results.OpReceive, succeeded),
+			g.opSeries(l.Sprintf("failed"), chart.Failure, results.OpSend, failed),
+		)...), chart.Rates))
 }
 
 func (g runReport) throughputChart() *chart.Chart {
 	l := g.Lang
 	bytes := func(o results.OpPoint) int64 { return o.Bytes }
-	return g.withConsumerOutages(g.finishRates(g.newTimeChart("throughput", l.Sprintf("Throughput of message bodies"), chart.Send, nonZero(
-		g.opSeries(l.Sprintf("acknowledged"), chart.Send, results.OpSend, bytes),
-		g.opSeries(l.Sprintf("received"), chart.Receive, results.OpReceive, bytes),
-	)...), chart.ByteRates))
+	return g.withConsumerOutages(
+		g.finishRates(g.newTimeChart("throughput", l.Sprintf("Throughput of message bodies"), chart.Send, nonZero(
+			g.opSeries(l.Sprintf("acknowledged"), chart.Send, results.OpSend, bytes),
+			g.opSeries(l.Sprintf("received"), chart.Receive, results.OpReceive, bytes),
+		)...), chart.ByteRates))
 }
 
 // errorsChart has an axis of its own, on which a few errors show at any rate.

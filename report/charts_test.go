@@ -82,7 +82,8 @@ func TestChartsOfARun(t *testing.T) {
 			}
 		}
 	}
-	if d := cmp.Diff([]string{"latency", "rate", "end-to-end", "lag", "percentiles", "histogram", "heatmap-send", "heatmap-end-to-end", "cpu", "memory"}, names); d != "" {
+	if d := cmp.Diff([]string{"latency", "rate", "end-to-end", "lag", "percentiles", "histogram", "heatmap-send",
+		"heatmap-end-to-end", "cpu", "memory"}, names); d != "" {
 		t.Error(d)
 	}
 	if n := len(newRunReport(locale.English, runs()["nothing"].Open(t, "nothing")).charts()); n != 0 {
@@ -134,21 +135,29 @@ func TestAxesAreShared(t *testing.T) {
 func TestLongRunKeepsItsPeak(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	run := &results.Run{Started: reporttest.Epoch, Finished: reporttest.Epoch.Add(500 * time.Second), Phases: []results.Phase{{Name: "soak", EndMillis: 500_000}}}
+	run := &results.Run{
+		Started: reporttest.Epoch, Finished: reporttest.Epoch.Add(500 * time.Second), Phases: []results.Phase{
+			{Name: "soak", EndMillis: 500_000},
+		},
+	}
 	w, err := results.Create(dir, run)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 500 {
 		p := results.Point{EndMillis: int64(i+1) * 1000, SpanMillis: 1000, Phase: "soak", Lag: map[string]int64{"g": int64(i % 7)},
-			Ops: map[string]results.OpPoint{results.OpSend: {Planned: 10, Count: 10}}, Nodes: map[string]results.NodePoint{"n": {CPU: 0.5}}}
+			Ops: map[string]results.OpPoint{results.OpSend: {Planned: 10, Count: 10}}, Nodes: map[string]results.NodePoint{
+				"n": {CPU: 0.5},
+			}}
 		h := results.NewHistogram()
 		us := int64(1000)
 		if i == 321 {
 			us = 700_000
 			p.Lag["g"] = 99_999
 		}
-		if err := errors.Join(h.RecordValues(us, 10), w.Point(p), w.Interval(results.LogSend, reporttest.Epoch.Add(time.Duration(i)*time.Second), reporttest.Epoch.Add(time.Duration(i+1)*time.Second), h)); err != nil {
+		if err := errors.Join(h.RecordValues(us, 10), w.Point(p),
+			w.Interval(results.LogSend, reporttest.Epoch.Add(time.Duration(i)*time.Second),
+				reporttest.Epoch.Add(time.Duration(i+1)*time.Second), h)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -174,7 +183,8 @@ func TestLongRunKeepsItsPeak(t *testing.T) {
 			t.Errorf("processor use %v at %v", c.Nodes["n"].CPU, c.Time)
 		}
 	}
-	if len(g.Send) > timeline.MaxColumns || len(g.Columns) > timeline.MaxColumns || samples != 5_000 || sent != 5_000 || top < 700_000 || lag != 99_999 {
+	if len(g.Send) > timeline.MaxColumns || len(g.Columns) > timeline.MaxColumns || samples != 5_000 || sent != 5_000 ||
+		top < 700_000 || lag != 99_999 {
 		t.Errorf("%d and %d columns, %d samples, %d sent, highest %v, lag %v", len(g.Send), len(g.Columns), samples, sent, top, lag)
 	}
 }
@@ -193,7 +203,8 @@ func TestRateChartOfAFailover(t *testing.T) {
 	if c.Y.Max < 1600 || c.Y.Max > 5000 {
 		t.Errorf("the axis ends at %v, and the plan at 1,600/s", c.Y.Max)
 	}
-	wantAll(t, string(c.SVG(chart.Wide, c.Name, true)), "received above the axis, up to 50,000/s", "consumer outage 15.2 s", "producer outage")
+	wantAll(t, string(c.SVG(chart.Wide, c.Name, true)), "received above the axis, up to 50,000/s",
+		"consumer outage 15.2 s", "producer outage")
 	g.Zoomed = true
 	if g.rateChart().Y.Max < 50_000 {
 		t.Error("zooming does not show the burst")

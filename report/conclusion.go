@@ -154,7 +154,11 @@ func rewindConclusion(l locale.Language, run *results.Run) Conclusion {
 				Note:  l.Sprintf("%s of %s messages replayed", locale.Count(sum.Replayed), locale.Count(sum.Expected)),
 				Bad:   sum.Exact < sum.Queues || sum.Replayed < sum.Expected,
 			},
-			{Label: l.Sprintf("Time to rewind"), Value: doc.Millis(took).Text, Note: l.Sprintf("longest of %s", l.Plural(count, "rewind"))},
+			{
+				Label: l.Sprintf("Time to rewind"),
+				Value: doc.Millis(took).Text,
+				Note:  l.Sprintf("longest of %s", l.Plural(count, "rewind")),
+			},
 		},
 	}
 }
@@ -210,7 +214,11 @@ func backlogConclusion(l locale.Language, run *results.Run) Conclusion {
 		Question: QuestionBacklog,
 		Value:    c.Rate,
 		Headlines: []Headline{
-			{Label: l.Sprintf("Drain rate"), Value: locale.Rate(c.Rate), Note: l.Sprintf("in %s, new messages included", locale.Clean(p.Name))},
+			{
+				Label: l.Sprintf("Drain rate"),
+				Value: locale.Rate(c.Rate),
+				Note:  l.Sprintf("in %s, new messages included", locale.Clean(p.Name)),
+			},
 			took,
 		},
 	}

@@ -10,7 +10,9 @@ import (
 
 // consumptionConclusion describes the phase in which a run without producers received at the highest rate.
 func consumptionConclusion(l locale.Language, run *results.Run) Conclusion {
-	p, receive := peakPhase(run, results.OpReceive, func(p results.Phase, o *results.Operation) bool { return !p.Warmup && o.Completed != 0 })
+	p, receive := peakPhase(run, results.OpReceive, func(p results.Phase, o *results.Operation) bool {
+		return !p.Warmup && o.Completed != 0
+	})
 	rate := Headline{Label: l.Sprintf("Received rate"), Value: locale.None, Note: l.Sprintf("no message was received")}
 	if receive == nil {
 		return Conclusion{Question: QuestionConsumption, Headlines: []Headline{rate}}
@@ -25,7 +27,8 @@ func consumptionRows(l locale.Language, run *results.Run) *doc.Table {
 	for _, p := range run.Phases {
 		if o := present.Operation(p, results.OpReceive); o != nil {
 			t.Add(tty.TruncateMiddle(locale.Clean(p.Name), 14), doc.Count(p.Backlog).If(!run.Profile.Unknown.Backlog), doc.Count(o.Count),
-				ratePerSecond(o.Rate), megabytes(o), present.Latency(l, o.Name, &o.Latency, "p50"), present.Latency(l, o.Name, &o.Latency, "p99"))
+				ratePerSecond(o.Rate), megabytes(o), present.Latency(l, o.Name, &o.Latency, "p50"), present.Latency(l, o.Name,
+					&o.Latency, "p99"))
 		}
 	}
 	return t

@@ -12,7 +12,9 @@ import (
 // sendOnlyRun has no consumers, and errors of every outcome in its warm-up and after it.
 func sendOnlyRun() *results.Record {
 	send := func() []results.Operation {
-		return []results.Operation{{Name: results.OpSend, Planned: 100, Count: 90, Errors: map[string]int64{"SYSTEM_BUSY": 2, "timeout": 3, "dropped": 5}}}
+		return []results.Operation{
+			{Name: results.OpSend, Planned: 100, Count: 90, Errors: map[string]int64{"SYSTEM_BUSY": 2, "timeout": 3, "dropped": 5}},
+		}
 	}
 	return &results.Record{Run: results.Run{
 		Verdict: results.Verdict{Status: results.Valid},
@@ -48,7 +50,9 @@ func TestUnreachedMessagesAreNotZeroLost(t *testing.T) {
 	l.Received = 350
 	l.Left = 10
 	l.Unchecked = 0
-	l.Groups = []results.GroupLedger{{Name: "fast", Expected: 180, Received: 180}, {Name: "slow", Expected: 180, Received: 170, Left: 10}}
+	l.Groups = []results.GroupLedger{
+		{Name: "fast", Expected: 180, Received: 180}, {Name: "slow", Expected: 180, Received: 170, Left: 10},
+	}
 	text := Markdown(rec, locale.English)
 	for _, want := range []string{"| Lost | not known |", "| fast | 180 | 180 | 0 |", "| slow | 180 | 170 | not known |"} {
 		if !strings.Contains(text, want) {
@@ -67,7 +71,10 @@ func TestFailedHasOneDefinition(t *testing.T) {
 		}
 	}
 	text := Markdown(rec, locale.English)
-	for _, want := range []string{"| Failed | 4 |", "| steady | Failed | SYSTEM\\_BUSY | 2 |", "| steady | Unknown | timeout | 3 |", "| steady | Dropped | dropped | 5 |"} {
+	for _, want := range []string{
+		"| Failed | 4 |", "| steady | Failed | SYSTEM\\_BUSY | 2 |", "| steady | Unknown | timeout | 3 |",
+		"| steady | Dropped | dropped | 5 |",
+	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is missing", want)
 		}

@@ -25,7 +25,8 @@ func diagnosed(phases, brokers int) *results.Record {
 	d.Limitation = i18n.Plain("admin rights would show the brokers' queues")
 	d.Findings = []results.Finding{
 		{Cause: results.CauseDisk, Where: "broker-1", Phase: "step-0", What: i18n.Plain("its disk is slow"),
-			Evidence: i18n.Plain("storing and flushing take 63 ms per send (broker-0: 2 ms); its network round trip is 210 µs; flushDiskType=SYNC_FLUSH"),
+			Evidence: i18n.Plain(
+				"storing and flushing take 63 ms per send (broker-0: 2 ms); its network round trip is 210 µs; flushDiskType=SYNC_FLUSH"),
 			NextStep: i18n.Plain("check the disk with iostat -x; flushDiskType=ASYNC_FLUSH would confirm it")},
 		{Cause: results.CausePacketLoss, Where: results.WholeCluster, What: i18n.Plain("packets are lost"),
 			Evidence: i18n.Plain("3% were retransmitted"), NextStep: i18n.Plain("run mtr")},
@@ -35,7 +36,9 @@ func diagnosed(phases, brokers int) *results.Record {
 	for _, p := range rec.Run.Phases {
 		for i := range brokers {
 			b := results.Breakdown{Phase: p.Name, Broker: fmt.Sprint("broker-", i),
-				Send:    []results.LatencyPart{latencyPart(1000, "generator"), latencyPart(4000, "network"), latencyPart(3000, "queue"), latencyPart(2000, "store")},
+				Send: []results.LatencyPart{
+					latencyPart(1000, "generator"), latencyPart(4000, "network"), latencyPart(3000, "queue"), latencyPart(2000, "store"),
+				},
 				Receive: []results.LatencyPart{latencyPart(9e6, "delivery"), latencyPart(8e6, "consumer"), latencyPart(3e6, "processing")}}
 			switch i {
 			case 1:
@@ -74,7 +77,8 @@ func TestFindingsOfSeries(t *testing.T) {
 	t.Parallel()
 	recs := []*results.Record{sale(1), diagnosed(1, 1), diagnosed(1, 1)}
 	recs[2].Run.Diagnosis.Findings = recs[2].Run.Diagnosis.Findings[1:2]
-	wantAll(t, SeriesSummary(recs, 3, tty.Options{}), "Finding 1 · cluster: packets are lost · in 2 of 3 runs", "step-0 · in 1 of 3 runs", "Admin rights")
+	wantAll(t, SeriesSummary(recs, 3, tty.Options{}), "Finding 1 · cluster: packets are lost · in 2 of 3 runs",
+		"step-0 · in 1 of 3 runs", "Admin rights")
 }
 
 func TestDiagnosisInFullReports(t *testing.T) {
@@ -85,7 +89,8 @@ func TestDiagnosisInFullReports(t *testing.T) {
 	d := &rec.Run.Diagnosis
 	m := i18n.Plain(hostile)
 	d.Findings[2] = results.Finding{Where: hostile, Phase: hostile, What: m, Evidence: m, NextStep: m}
-	d.Breakdown = append(d.Breakdown, results.Breakdown{Phase: hostile, Broker: hostile, Receive: []results.LatencyPart{latencyPart(-1, hostile), {}}})
+	d.Breakdown = append(d.Breakdown,
+		results.Breakdown{Phase: hostile, Broker: hostile, Receive: []results.LatencyPart{latencyPart(-1, hostile), {}}})
 	page := pageOf(t, &rec)
 	markdown := Markdown(&rec, locale.English)
 	for _, text := range []string{Text(&rec, tty.Options{Width: 140}), markdown, reporttest.CheckPage(t, "diagnosed", page)} {
@@ -105,7 +110,8 @@ func TestBreakdownOfLargeRuns(t *testing.T) {
 		d := &diagnosed(phases, 50).Run.Diagnosis
 		d.Breakdown[len(d.Breakdown)-1].Receive[0].Micros = 1e9
 		c := breakdownChart(locale.English, d)
-		if len(c.Rows) > maxBreakdowns || !slices.Contains(c.Rows, "step-0 · broker-1") || !slices.Contains(c.Rows, fmt.Sprintf("step-%d · broker-49", phases-1)) {
+		if len(c.Rows) > maxBreakdowns || !slices.Contains(c.Rows, "step-0 · broker-1") ||
+			!slices.Contains(c.Rows, fmt.Sprintf("step-%d · broker-49", phases-1)) {
 			t.Errorf("%d phases: %q", phases, c.Rows)
 		}
 		for _, s := range c.Shades {

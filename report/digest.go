@@ -147,7 +147,8 @@ func faultRows(l locale.Language, run *results.Run) *doc.Table {
 			continue
 		}
 		if bad := f.MissingCount > 0 || len(f.Open) > 0 || f.Action == results.Died; bad || len(run.Faults) > 1 {
-			t.AddIf(bad, present.FaultName(l, f), doc.Millis(f.AtMillis), gapCell(f, results.GapClient), gapCell(f, results.GapConsume), missingCell(f))
+			t.AddIf(bad, present.FaultName(l, f), doc.Millis(f.AtMillis), gapCell(f, results.GapClient),
+				gapCell(f, results.GapConsume), missingCell(f))
 		}
 	}
 	return t
@@ -166,7 +167,8 @@ func ledgerLines(rec *results.Record, o tty.Options) []string {
 		return parts
 	}
 	if sum.ConsumesOnly {
-		parts := append(counts("received", "duplicated", "corrupt"), ledgerCount(l, results.KindGap, ledgerCell(l, rec, "", results.KindGap).Text))
+		parts := append(counts("received", "duplicated", "corrupt"),
+			ledgerCount(l, results.KindGap, ledgerCell(l, rec, "", results.KindGap).Text))
 		return tty.Wrap(l.Sprintf("Ledger: %s", strings.Join(parts, " · ")), o.Columns())
 	}
 
@@ -251,7 +253,8 @@ func SeriesSummary(recs []*results.Record, planned int, o tty.Options, footer ..
 	d := newDigest(&worst.Run, v, o)
 	slices.SortStableFunc(conclusions, func(a, b Conclusion) int { return cmp.Compare(a.Value, b.Value) })
 	median := conclusions[len(conclusions)/2].Headlines[0]
-	median.Note = l.Sprintf("median run; from %s to %s", conclusions[0].Headlines[0].Value, conclusions[len(conclusions)-1].Headlines[0].Value)
+	median.Note = l.Sprintf("median run; from %s to %s", conclusions[0].Headlines[0].Value,
+		conclusions[len(conclusions)-1].Headlines[0].Value)
 	d.Headlines([]Headline{median}, 1)
 	thresholds := doc.NewThresholds(l)
 	for _, t := range present.SumThresholds(recs) {

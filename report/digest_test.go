@@ -16,9 +16,12 @@ import (
 
 // sale returns a valid run whose phases send 1,000 messages each, all of which are received.
 func sale(phases int) *results.Record {
-	run := results.Run{Workload: results.Workload{Name: "sale"}, Profile: results.Profile{Name: "go-single", Kind: "go"}, Driver: "wire",
+	run := results.Run{Workload: results.Workload{Name: "sale"}, Profile: results.Profile{Name: "go-single", Kind: "go"},
+		Driver:  "wire",
 		Verdict: results.Verdict{Status: results.Valid},
-		Ledger:  results.Ledger{Sent: 1000, Acked: 1000, Received: 1000, Groups: []results.GroupLedger{{Expected: 1000, Received: 1000, Unordered: true}}}}
+		Ledger: results.Ledger{
+			Sent: 1000, Acked: 1000, Received: 1000, Groups: []results.GroupLedger{{Expected: 1000, Received: 1000, Unordered: true}},
+		}}
 	for i := range int64(phases) {
 		op := results.Operation{Planned: 1000, Count: 1000, Completed: 1000, CompletedBytes: 2e6, Rate: 1000,
 			Latency: results.Latency{Count: 1000, P50: new(int64(500)), P95: new(int64(950)), P99: new(int64(990))}}
@@ -33,14 +36,16 @@ func sale(phases int) *results.Record {
 
 func addThresholds(run *results.Run, n int, passed func(int) bool) {
 	for i := range n {
-		run.Thresholds = append(run.Thresholds, results.Threshold{Expression: fmt.Sprintf("step-%d.send.p99 <= 1ms", i), Actual: "2ms", Passed: passed(i)})
+		run.Thresholds = append(run.Thresholds,
+			results.Threshold{Expression: fmt.Sprintf("step-%d.send.p99 <= 1ms", i), Actual: "2ms", Passed: passed(i)})
 	}
 }
 
 func kill(producers, consumers int64) results.Fault {
-	return results.Fault{Action: "kill", Target: "broker-a", Steps: []results.FaultStep{{Name: results.StepServed}}, Gap: map[string]int64{
-		results.GapClient: producers, results.GapDetect: 100, results.GapElect: 20, results.GapLearn: producers - 120,
-		results.GapConsume: consumers, results.GapRead: 200, results.GapServer: 120}}
+	return results.Fault{Action: "kill", Target: "broker-a", Steps: []results.FaultStep{{Name: results.StepServed}},
+		Gap: map[string]int64{
+			results.GapClient: producers, results.GapDetect: 100, results.GapElect: 20, results.GapLearn: producers - 120,
+			results.GapConsume: consumers, results.GapRead: 200, results.GapServer: 120}}
 }
 
 func wantAll(t *testing.T, text string, wanted ...string) {
@@ -86,7 +91,8 @@ func crowded(status results.Status, thresholds int, passed func(int) bool) *resu
 	run.Phases[47].Operations[0].Errors = map[string]int64{"timeout": 77}
 	for i := range 30 {
 		run.Faults = append(run.Faults, kill(300, 400))
-		run.Verdict.AddReasons(i18n.Coded("phase.fewSamples", "phase %s has only %d acknowledged messages, too few for p99 and above", fmt.Sprint(i), i))
+		run.Verdict.AddReasons(i18n.Coded("phase.fewSamples",
+			"phase %s has only %d acknowledged messages, too few for p99 and above", fmt.Sprint(i), i))
 	}
 	run.Verdict.AddReasons(i18n.Message{Text: strings.Repeat("a long reason ", 200)})
 	run.Faults[28].MissingCount = 4321
@@ -96,7 +102,8 @@ func crowded(status results.Status, thresholds int, passed func(int) bool) *resu
 func TestSummaryKeepsFailures(t *testing.T) {
 	t.Parallel()
 	text := Summary(crowded(results.Valid, 40, func(i int) bool { return i < 37 }), tty.Options{})
-	wantAll(t, text, "FAIL step-37.send.p99 <= 1ms, step-38.", "✗ failed step-37.", "✗ failed step-39.", "step-47 1,000 2 77", "4,321", "30 like this")
+	wantAll(t, text, "FAIL step-37.send.p99 <= 1ms, step-38.", "✗ failed step-37.", "✗ failed step-39.",
+		"step-47 1,000 2 77", "4,321", "30 like this")
 	for name, all := range map[string]struct {
 		row string
 		n   int
@@ -219,7 +226,8 @@ func TestSeriesSummary(t *testing.T) {
 		addThresholds(&rec.Run, 1, func(int) bool { return i != 1 })
 		recs = append(recs, rec)
 	}
-	wantAll(t, SeriesSummary(recs, 3, tty.Options{}), "FAIL 2 of 3 runs passed. Run 2:", "2 ms median run; from 1 ms to 3 ms", "in 1 of 3 runs", "2 FAIL 1 ms 0")
+	wantAll(t, SeriesSummary(recs, 3, tty.Options{}), "FAIL 2 of 3 runs passed. Run 2:",
+		"2 ms median run; from 1 ms to 3 ms", "in 1 of 3 runs", "2 FAIL 1 ms 0")
 	wantAll(t, SeriesSummary(recs[:1], 3, tty.Options{}), "INCOMPLETE 1 of 3 runs passed.")
 }
 
@@ -252,7 +260,8 @@ func TestSeriesDoesNotPassWhatOneRunDidNotCheck(t *testing.T) {
 		recs = append(recs, &results.Record{Run: results.Run{Verdict: results.Verdict{Status: results.Valid},
 			Thresholds: []results.Threshold{{Expression: "lost == 0", Default: true, Passed: checked, Open: !checked}}}})
 	}
-	if text := SeriesSummary(recs, 2, tty.Options{}); strings.Contains(text, "✓") || !strings.Contains(text, "? not proven  lost == 0") {
+	if text := SeriesSummary(recs, 2, tty.Options{}); strings.Contains(text, "✓") ||
+		!strings.Contains(text, "? not proven  lost == 0") {
 		t.Error(text)
 	}
 }
@@ -262,9 +271,12 @@ func TestOutageWithoutFault(t *testing.T) {
 	rec := sale(2)
 	rec.Run.Workload.Drill = true
 	rec.Run.OutageTotals = map[string]results.OutageTotals{results.Producers: {LimitMillis: 4000}}
-	wantAll(t, Summary(rec, tty.Options{}), "Outage for producers none a stall counts from 4 s", "Outage for consumers not measured no send waits")
+	wantAll(t, Summary(rec, tty.Options{}), "Outage for producers none a stall counts from 4 s",
+		"Outage for consumers not measured no send waits")
 	rec.Run.Workload.Drill = false
-	rec.Run.Outages = []results.Outage{{Clients: results.Producers, Broker: "broker-b", AtMillis: 300, Millis: 5010, ResolutionMillis: 20, Open: true}}
+	rec.Run.Outages = []results.Outage{
+		{Clients: results.Producers, Broker: "broker-b", AtMillis: 300, Millis: 5010, ResolutionMillis: 20, Open: true},
+	}
 	wantAll(t, Summary(rec, tty.Options{}), "≥ 5.01 s broker-b, from 300 ms on", "producers broker-b – 300 ms ≥ 5.01 s 20 ms –")
 }
 
@@ -272,8 +284,10 @@ func TestCrowdedSummaryKeepsLedgerAndEssentialNotes(t *testing.T) {
 	t.Parallel()
 	for _, status := range []results.Status{results.Valid, results.Incomplete} {
 		rec := crowded(status, 200, func(int) bool { return false })
-		rec.Run.Verdict.AddReasons(i18n.Coded("drill.excused", "errors were left out"), i18n.Coded("cleanup.failed", "use rmqbench cleanup"))
-		rec.Run.Ledger = results.Ledger{Sent: 1000, Acked: 900, Failed: 50, Unknown: 30, RolledBack: 20, Received: 800, Left: 100, Lost: 3,
+		rec.Run.Verdict.AddReasons(i18n.Coded("drill.excused", "errors were left out"),
+			i18n.Coded("cleanup.failed", "use rmqbench cleanup"))
+		rec.Run.Ledger = results.Ledger{Sent: 1000, Acked: 900, Failed: 50, Unknown: 30, RolledBack: 20, Received: 800,
+			Left: 100, Lost: 3,
 			Groups: []results.GroupLedger{{Expected: 900, Unacknowledged: 10, Received: 800, Left: 100, Lost: 3, Skipped: 7}}}
 		wantAll(t, Summary(rec, tty.Options{}), "were left out", "rmqbench cleanup",
 			"sent 1,000 · acknowledged 900 · failed 50 · unknown 30 · rolled back 20",
@@ -311,7 +325,8 @@ func TestSummaryShowsLatenessAndReplies(t *testing.T) {
 	phase.Operations = append(phase.Operations, late)
 	wantAll(t, Summary(rec, tty.Options{}), "p99 send latency 990 µs", "p99 delivery lateness 980 ms", "E2E p99 Late p99")
 	phase.Operations = []results.Operation{phase.Operations[0], late}
-	wantAll(t, Summary(rec, tty.Options{}), "p99 delivery lateness 980 ms", "p50 400 ms, max 990 ms", "Acknowledged rate", "p99 Late p99")
+	wantAll(t, Summary(rec, tty.Options{}), "p99 delivery lateness 980 ms", "p50 400 ms, max 990 ms", "Acknowledged rate",
+		"p99 Late p99")
 	phase.Operations[1].Name = results.OpReply
 	wantAll(t, Summary(rec, tty.Options{}), "p99 Reply p99", "990 µs 980 ms")
 }

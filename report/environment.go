@@ -60,7 +60,11 @@ func resourceLimitFacts(l locale.Language, e *results.Environment) (facts []doc.
 func effectiveSettings(l locale.Language, nodes []results.Node) (all []doc.Code) {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n results.Node) bool { return len(n.Settings) == 0 })
 	for _, alike := range present.Group(nodes, func(n results.Node) string { return n.Role }) {
-		all = append(all, doc.Code{Title: l.Sprintf("All effective settings: %s", locale.Clean(alike[0].Role)), Text: settingsText(alike), Collapsed: true})
+		all = append(all, doc.Code{
+			Title:     l.Sprintf("All effective settings: %s", locale.Clean(alike[0].Role)),
+			Text:      settingsText(alike),
+			Collapsed: true,
+		})
 	}
 	return all
 }
@@ -140,10 +144,15 @@ func reproduceSection(l locale.Language, run *results.Run) *doc.Section {
 		Title: l.Sprintf("How to reproduce this run"),
 		Code:  []doc.Code{{Title: l.Sprintf("Command"), Text: reproduceCommand(run)}},
 	}
-	s.Lead = []string{l.Sprintf("The schedule, the sizes and the keys follow from the workload and its seed, %s: they are the same on every machine.",
+	s.Lead = []string{l.Sprintf(
+		"The schedule, the sizes and the keys follow from the workload and its seed, %s: they are the same on every machine.",
 		strconv.FormatUint(run.Workload.Seed, 10))}
 	if run.Workload.Text != "" {
-		s.Code = append(s.Code, doc.Code{Title: l.Sprintf("The workload as it ran"), Text: cleanLines(run.Workload.Text), Collapsed: true})
+		s.Code = append(s.Code, doc.Code{
+			Title:     l.Sprintf("The workload as it ran"),
+			Text:      cleanLines(run.Workload.Text),
+			Collapsed: true,
+		})
 	}
 	return s
 }

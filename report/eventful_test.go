@@ -70,17 +70,25 @@ func withOperations(r *results.Run) {
 	rush := &r.Phases[4]
 	for i, g := range []string{"checkout", "newsletter"} {
 		n := int64(4_000 - 3_800*i)
-		rush.Operations = append(rush.Operations, results.Operation{Name: results.OpSend, Group: g, Planned: n + 7, Count: n, Rate: float64(n) / 10,
-			Errors: map[string]int64{"SYSTEM_BUSY": 7}, Latency: latencyOf(n, 900)})
+		rush.Operations = append(rush.Operations,
+			results.Operation{Name: results.OpSend, Group: g, Planned: n + 7, Count: n, Rate: float64(n) / 10,
+				Errors: map[string]int64{"SYSTEM_BUSY": 7}, Latency: latencyOf(n, 900)})
 	}
 	for i, g := range []string{"orders", "audit"} {
 		n := int64(8_000)
-		rush.Operations = append(rush.Operations, results.Operation{Name: results.OpReceive, Group: g, Planned: n, Count: n, Rate: 800, Latency: latencyOf(n, int64(2_000*(i+1)))})
+		rush.Operations = append(rush.Operations, results.Operation{
+			Name: results.OpReceive, Group: g, Planned: n, Count: n, Rate: 800, Latency: latencyOf(n, int64(2_000*(i+1))),
+		})
 	}
 	rush.Operations = append(rush.Operations,
-		results.Operation{Name: results.OpReply, Planned: 500, Count: 480, Rate: 48, Errors: map[string]int64{"no reply": 20}, Latency: latencyOf(480, 3_100)},
+		results.Operation{
+			Name: results.OpReply, Planned: 500, Count: 480, Rate: 48, Errors: map[string]int64{"no reply": 20},
+			Latency: latencyOf(480, 3_100),
+		},
 		results.Operation{Name: results.OpDelivery, Count: 1_200, NegativeTime: 3, Latency: latencyOf(1_200, 1_800)},
-		results.Operation{Name: results.OpDelivery, Group: "reminders", Count: 1_000, NegativeTime: 3, Latency: latencyOf(1_000, 1_700)},
+		results.Operation{
+			Name: results.OpDelivery, Group: "reminders", Count: 1_000, NegativeTime: 3, Latency: latencyOf(1_000, 1_700),
+		},
 		results.Operation{Name: results.OpDelivery, Group: "expiry", Count: 200, Latency: latencyOf(200, 2_200)})
 	r.Phases[1].Closed = true
 	r.Phases[5].CatchUp = &results.CatchUp{Backlog: 6_000, Millis: 9_040, Received: 9_300, Rate: 1_029}
@@ -89,11 +97,14 @@ func withOperations(r *results.Run) {
 
 func withEvents(r *results.Run) {
 	r.Events = []results.Event{
-		{AtMillis: 12_000, What: "members", Group: "orders", TookMillis: 340, Result: "from 2 to 4 members; queues were spread again after 340 ms"},
+		{AtMillis: 12_000, What: "members", Group: "orders", TookMillis: 340,
+			Result: "from 2 to 4 members; queues were spread again after 340 ms"},
 		{AtMillis: 18_500, What: "pause", Group: "audit", TookMillis: 4_000, Result: "nothing was taken for 4 s"},
-		{AtMillis: 22_000, What: "rewind", Group: "audit", TookMillis: 95, Result: "set to 10 s ago in 8 queues while 2 members were online",
+		{AtMillis: 22_000, What: "rewind", Group: "audit", TookMillis: 95,
+			Result: "set to 10 s ago in 8 queues while 2 members were online",
 			Rewind: &results.Rewind{Queues: 8, Exact: 7, Expected: 4_310, Replayed: 4_308, FirstMillis: 210}},
-		{AtMillis: 26_000, What: "freeze", Target: "broker-a", TookMillis: 1_500, Result: "the process could not be stopped: operation not permitted", Failed: true},
+		{AtMillis: 26_000, What: "freeze", Target: "broker-a", TookMillis: 1_500,
+			Result: "the process could not be stopped: operation not permitted", Failed: true},
 	}
 }
 
@@ -102,14 +113,18 @@ func withRejections(r *results.Run) {
 		{Code: 2, Name: "SYSTEM_BUSY", Kind: "[TIMEOUT_CLEAN_QUEUE]", Count: 240, First: 18_200, Last: 20_940,
 			Remark:  "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: 203ms, size of queue: 872",
 			Meaning: "A send waited in the broker's queue for longer than it may, and was thrown out unsent.",
-			Setting: "waitTimeMillsInSendQueue", Help: "Find what the send threads wait for: a slow disk, SYNC_FLUSH, a page cache under pressure."},
-		{Code: 14, Name: "SERVICE_NOT_AVAILABLE", Count: 9, First: 18_900, Last: 20_100, Remark: "service not available now. It may be caused by one of the following reasons: …"},
+			Setting: "waitTimeMillsInSendQueue",
+			Help:    "Find what the send threads wait for: a slow disk, SYNC_FLUSH, a page cache under pressure."},
+		{Code: 14, Name: "SERVICE_NOT_AVAILABLE", Count: 9, First: 18_900, Last: 20_100,
+			Remark: "service not available now. It may be caused by one of the following reasons: …"},
 	}
 }
 
 func withMachine(r *results.Run) {
-	r.Calibration = &results.Calibration{Measured: reporttest.Epoch.Add(-time.Hour), LoopbackPerSec: 41_200, LoopbackP50: 48, LoopbackP99: 190, AppendBytesSec: 310e6,
-		SyncP50: 1_150, SyncP99: 4_800, SyncsPerSec: 790, TimerP50: 55, TimerP999: 310, RecordNanos: 118.4, Dir: "/var/tmp/bench", Cores: 2}
+	r.Calibration = &results.Calibration{Measured: reporttest.Epoch.Add(-time.Hour), LoopbackPerSec: 41_200,
+		LoopbackP50: 48, LoopbackP99: 190, AppendBytesSec: 310e6,
+		SyncP50: 1_150, SyncP99: 4_800, SyncsPerSec: 790, TimerP50: 55, TimerP999: 310, RecordNanos: 118.4,
+		Dir: "/var/tmp/bench", Cores: 2}
 	r.Generator.GCMaxPauseMillis = 0.31
 	r.Generator.GCCycles = 27
 	r.Generator.MachineCPU = 0.734
@@ -147,12 +162,16 @@ func TestEventfulReport(t *testing.T) {
 	html := reporttest.CheckPage(t, "eventful", pageOf(t, rec))
 	plain := strings.NewReplacer(`\`, "").Replace(Markdown(rec, locale.English))
 	for _, want := range []string{
-		"By group", "newsletter", "Requests and replies", "Precision of delayed messages", "Early", "Catching up", "✗ not in this phase",
+		"By group", "newsletter", "Requests and replies", "Precision of delayed messages", "Early", "Catching up",
+		"✗ not in this phase",
 		"queues were spread again", "7 of 8", "4,308", "✗ failed: the process could not be stopped",
-		"SYSTEM_BUSY (2) [TIMEOUT_CLEAN_QUEUE]", "waitTimeMillsInSendQueue", "41,200/s", "Closed loop (calm)", "max 310 µs, in 27 cycles",
+		"SYSTEM_BUSY (2) [TIMEOUT_CLEAN_QUEUE]", "waitTimeMillsInSendQueue", "41,200/s", "Closed loop (calm)",
+		"max 310 µs, in 27 cycles",
 		"73.4% busy", "load-2", "−90 µs ± 40 µs", "−5 µs", "Dead letters", "Not replayed",
 	} {
-		for form, text := range map[string]string{"page": html, "Markdown": plain, "text": strings.Join(strings.Fields(Text(rec, tty.Options{Width: 200})), " ")} {
+		for form, text := range map[string]string{
+			"page": html, "Markdown": plain, "text": strings.Join(strings.Fields(Text(rec, tty.Options{Width: 200})), " "),
+		} {
 			if !strings.Contains(text, want) {
 				t.Errorf("%s lacks %q", form, want)
 			}
@@ -168,7 +187,9 @@ func TestEventfulReport(t *testing.T) {
 			}
 		}
 	}
-	if got := strings.Join(names, " "); got != "latency rate end-to-end lag reply delivery backlog refusals percentiles histogram heatmap-send heatmap-end-to-end cpu memory" {
+	if got := strings.Join(names,
+		" "); got != "latency rate end-to-end lag reply delivery backlog refusals percentiles histogram heatmap-send "+
+		"heatmap-end-to-end cpu memory" {
 		t.Errorf("plots: %s", got)
 	}
 }
@@ -178,7 +199,8 @@ func TestSmallSamplesHaveNoTail(t *testing.T) {
 	t.Parallel()
 	rec := eventful().Open(t, "eventful")
 	for _, l := range strings.Split(Text(rec, tty.Options{Width: 200}), "\n") {
-		if strings.Contains(l, "newsletter") && strings.Contains(l, "µs") && strings.Fields(l)[len(strings.Fields(l))-3] != locale.None {
+		if strings.Contains(l, "newsletter") && strings.Contains(l, "µs") &&
+			strings.Fields(l)[len(strings.Fields(l))-3] != locale.None {
 			t.Errorf("p99.9 of 200 messages: %s", l)
 		}
 		if strings.Contains(l, "expiry") && strings.Contains(l, "ms") && strings.Fields(l)[len(strings.Fields(l))-5] != locale.None {
@@ -189,7 +211,8 @@ func TestSmallSamplesHaveNoTail(t *testing.T) {
 	if err := few.RecordValues(5_000, 200); err != nil {
 		t.Fatal(err)
 	}
-	if c := timeline.NewLatencyColumn(few.Export().Counts); c.Percentile(99.9) == c.Percentile(99.9) || c.Percentile(99) < 5_000 { // a gap is NaN
+	// a gap is NaN
+	if c := timeline.NewLatencyColumn(few.Export().Counts); c.Percentile(99.9) == c.Percentile(99.9) || c.Percentile(99) < 5_000 {
 		t.Errorf("a column of 200 samples: %v", c.Micros)
 	}
 	for failed, end := range map[int64]float64{0: 99.5, 200: 50} {
@@ -233,7 +256,8 @@ func TestReportOfOlderRun(t *testing.T) {
 	if err := errors.Join(results.Decode(body, &rec.Run)); err != nil {
 		t.Fatal(err)
 	}
-	if text := reporttest.CheckPage(t, "older", pageOf(t, rec)); !strings.Contains(text, "rmqbench calibrate") || strings.Contains(text, "busy") {
+	if text := reporttest.CheckPage(t, "older", pageOf(t, rec)); !strings.Contains(text, "rmqbench calibrate") ||
+		strings.Contains(text, "busy") {
 		t.Error("what an older run does not have is not said, or made up")
 	}
 }

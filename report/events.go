@@ -17,7 +17,11 @@ func eventsSection(l locale.Language, run *results.Run) *doc.Section {
 		return nil
 	}
 	shown := run.Events[:min(len(run.Events), maxEvents)]
-	t := doc.Table{Caption: l.Sprintf("Events and their results"), TextColumns: 2, Head: l.Headings("Event", "Subject", "At", "Duration", "Result")}
+	t := doc.Table{
+		Caption:     l.Sprintf("Events and their results"),
+		TextColumns: 2,
+		Head:        l.Headings("Event", "Subject", "At", "Duration", "Result"),
+	}
 	for _, e := range shown {
 		result := l.Message(e.Message())
 		if e.Failed {
@@ -26,12 +30,16 @@ func eventsSection(l locale.Language, run *results.Run) *doc.Section {
 		t.AddIf(e.Failed, l.Term(e.What), eventSubject(l, e), doc.Millis(e.AtMillis), doc.Millis(e.TookMillis), doc.Prose(result))
 	}
 	if len(shown) < len(run.Events) {
-		t.Caption = l.Sprintf("Events and their results (the first %d of %s; all are in run.json)", maxEvents, locale.Count(int64(len(run.Events))))
+		t.Caption = l.Sprintf("Events and their results (the first %d of %s; all are in run.json)", maxEvents,
+			locale.Count(int64(len(run.Events))))
 	}
 	s := &doc.Section{ID: "events", Title: l.Sprintf("Events"), Tables: []doc.Table{t}, Brief: true}
 	if r := rewindTable(l, shown); len(r.Rows) > 0 {
 		s.Tables = []doc.Table{r, t}
-		s.Lead = []string{l.Sprintf("A rewind is exact if every queue was reset to the requested offset. History counts the messages after that offset that the group had already received.")}
+		s.Lead = []string{
+			l.Sprintf("A rewind is exact if every queue was reset to the requested offset. History counts the messages after " +
+				"that offset that the group had already received."),
+		}
 	}
 	return s
 }
@@ -71,7 +79,8 @@ func rewindTable(l locale.Language, events []results.Event) doc.Table {
 		}
 		missing := max(0, r.Expected-r.Replayed)
 		t.AddIf(r.Exact < r.Queues || missing > 0, locale.Clean(e.Group), doc.Millis(e.AtMillis), doc.Int(r.Queues),
-			doc.Number(l.Sprintf("%d of %d", r.Exact, r.Queues), float64(r.Exact)), doc.Count(r.Expected), doc.Count(r.Replayed), doc.Count(missing), first)
+			doc.Number(l.Sprintf("%d of %d", r.Exact, r.Queues), float64(r.Exact)), doc.Count(r.Expected), doc.Count(r.Replayed),
+			doc.Count(missing), first)
 	}
 	return t
 }

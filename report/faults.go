@@ -30,11 +30,16 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 		TextColumns: 2,
 		Head:        l.Headings("Fault", "Node", "At", "New producer", "New consumer", "Producers", "Consumers", "Missing"),
 	}
-	parts := doc.Table{Caption: l.Sprintf("What the producers waited for"), TextColumns: 1, Head: append(l.Headings("Fault"), partHeads(l)...)}
+	parts := doc.Table{
+		Caption:     l.Sprintf("What the producers waited for"),
+		TextColumns: 1,
+		Head:        append(l.Headings("Fault"), partHeads(l)...),
+	}
 	for i := range run.Faults[:min(len(run.Faults), maxFaultRows)] {
 		f := &run.Faults[i]
 		gaps.AddIf(f.MissingCount > 0, present.FaultName(l, f), cmp.Or(locale.Clean(f.Node), locale.None), doc.Millis(f.AtMillis),
-			gapCell(f, results.GapServer), gapCell(f, results.GapRead), gapCell(f, results.GapClient), gapCell(f, results.GapConsume), missingCell(f))
+			gapCell(f, results.GapServer), gapCell(f, results.GapRead), gapCell(f, results.GapClient), gapCell(f,
+				results.GapConsume), missingCell(f))
 		if producersWaited(f) && f.Probed() {
 			row := []any{present.FaultName(l, f)}
 			for _, part := range results.GapParts {
@@ -50,12 +55,17 @@ func faultsSection(l locale.Language, run *results.Run) *doc.Section {
 	s.Tables = []doc.Table{gaps}
 	if len(parts.Rows) > 0 {
 		s.Tables = append(s.Tables, parts)
-		s.Lead = []string{l.Sprintf("A new client fetches the route and connects for every attempt, so its outage is due to the cluster alone. The workload's producers and consumers must also notice the change. Each part lasts from the end of the previous part until its own step was observed.")}
+		s.Lead = []string{
+			l.Sprintf("A new client fetches the route and connects for every attempt, so its outage is due to the cluster " +
+				"alone. The workload's producers and consumers must also notice the change. Each part lasts from the end of the " +
+				"previous part until its own step was observed."),
+		}
 	}
 	s.AddTables(missingTable(l, run.Faults), stepsTable(l, run))
 	if slices.ContainsFunc(run.Faults, func(f results.Fault) bool { return f.Probed() && len(f.Steps) > 0 }) {
 		s.Lead = append(s.Lead, l.Sprintf(
-			"All times are by the clock of the generator, which polls name servers, controllers and brokers. A step may have happened at any time since the previous poll. The last column says how much earlier that was."))
+			"All times are by the clock of the generator, which polls name servers, controllers and brokers. A step may have "+
+				"happened at any time since the previous poll. The last column says how much earlier that was."))
 	}
 	return s
 }
@@ -123,11 +133,14 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 	case !producersWaited(f):
 		text = append(text, l.Sprintf("%s: the producers had no outage.", what))
 	case !f.Probed():
-		text = append(text, l.Sprintf("%s: the producers were not served for %s. How much of that was due to the cluster was not observed.",
-			what, gapCell(f, results.GapClient)))
+		text = append(text,
+			l.Sprintf("%s: the producers were not served for %s. How much of that was due to the cluster was not observed.",
+				what, gapCell(f, results.GapClient)))
 	case cluster > 0:
-		text = append(text, l.Sprintf("%s: the producers were not served for %s. The cluster needed %s, mostly to %s; then the clients needed %s to recover.",
-			what, gapCell(f, results.GapClient), locale.Micros(cluster*1000), longestPart(l, f), locale.Micros(own*1000)))
+		text = append(text,
+			l.Sprintf("%s: the producers were not served for %s. The cluster needed %s, mostly to %s; then the clients needed "+
+				"%s to recover.",
+				what, gapCell(f, results.GapClient), locale.Micros(cluster*1000), longestPart(l, f), locale.Micros(own*1000)))
 	default:
 		text = append(text, l.Sprintf("%s: the producers were not served for %s, none of which was due to the cluster.",
 			what, gapCell(f, results.GapClient)))
@@ -137,7 +150,8 @@ func describeFault(l locale.Language, f *results.Fault) []string {
 	case 1:
 		text = append(text, l.Sprintf("1 message was acknowledged before the fault and missing afterwards."))
 	default:
-		text = append(text, l.Sprintf("%s messages were acknowledged before the fault and missing afterwards.", locale.Count(f.MissingCount)))
+		text = append(text,
+			l.Sprintf("%s messages were acknowledged before the fault and missing afterwards.", locale.Count(f.MissingCount)))
 	}
 	return append([]string{l.Paragraph(text...)}, l.Sentences(f.Messages())...)
 }
@@ -192,7 +206,8 @@ func stepsTable(l locale.Language, run *results.Run) doc.Table {
 		f := &run.Faults[i]
 		for _, step := range f.Steps {
 			if len(t.Rows) < 10*maxFaultRows {
-				t.Add(present.FaultName(l, f), l.Term(step.Name), l.Term(step.Source), doc.Micros(step.AfterMicros), doc.Micros(step.UncertainMicros))
+				t.Add(present.FaultName(l, f), l.Term(step.Name), l.Term(step.Source), doc.Micros(step.AfterMicros),
+					doc.Micros(step.UncertainMicros))
 			}
 		}
 	}
@@ -205,7 +220,9 @@ func faultChart(l locale.Language, f *results.Fault) *chart.Chart {
 	if len(f.Steps) == 0 {
 		return nil
 	}
-	c := &chart.Chart{Title: l.Sprintf("%s at %s: which clients waited, and for what", present.FaultName(l, f), doc.Millis(f.AtMillis))}
+	c := &chart.Chart{
+		Title: l.Sprintf("%s at %s: which clients waited, and for what", present.FaultName(l, f), doc.Millis(f.AtMillis)),
+	}
 	addStepBars(c, l, f)
 	addOutageBar(c, l.Sprintf("the producers"), f, results.GapClient, results.StepAcknowledged, chart.Send)
 	addOutageBar(c, l.Sprintf("the consumers"), f, results.GapConsume, results.StepConsumed, chart.Receive)

@@ -17,7 +17,8 @@ func TestFaultReport(t *testing.T) {
 	t.Parallel()
 	rec := reporttest.Failover().Open(t, "failover")
 	want := []string{
-		"Kill master of broker-a (broker-a-1): the producers were not served for 14.9 s. The cluster needed 402 ms, mostly to detect the failure; " +
+		"Kill master of broker-a (broker-a-1): the producers were not served for 14.9 s. The cluster needed 402 ms, mostly " +
+			"to detect the failure; " +
 			"then the clients needed 14.5 s to recover. 1 message was acknowledged before the fault and missing afterwards.",
 		"broker-a/3", "9120", "4711",
 	}
@@ -38,7 +39,9 @@ func TestFaultReport(t *testing.T) {
 			continue
 		}
 		svg := f.SVG(chart.Wide, f.Name, true)
-		for _, w := range []string{"a new producer", "a new consumer", "cluster: detect", "client: learn", "14.5 s", "the producers", "the consumers"} {
+		for _, w := range []string{
+			"a new producer", "a new consumer", "cluster: detect", "client: learn", "14.5 s", "the producers", "the consumers",
+		} {
 			if !strings.Contains(string(svg), w) {
 				t.Errorf("the plot does not show %q", w)
 			}
@@ -73,7 +76,8 @@ func TestManyFaults(t *testing.T) {
 	if !slices.ContainsFunc(plots, func(f *chart.Chart) bool { return f.Name == "fault-30" }) {
 		t.Errorf("the last of 30 faults has no plot; there are %d", len(plots))
 	}
-	if page := string(pageOf(t, rec)); !strings.Contains(page, "<summary>28 more</summary>") || !strings.Contains(page, "fault-30-wide") {
+	if page := string(pageOf(t, rec)); !strings.Contains(page, "<summary>28 more</summary>") ||
+		!strings.Contains(page, "fault-30-wide") {
 		t.Error("the page does not fold all but two of the plots")
 	}
 }

@@ -12,7 +12,9 @@ func IsGeneratedPage(page []byte) bool {
 }
 
 // fileSignatures identify the kinds of files that gate and history write.
-var fileSignatures = [][]byte{[]byte("<!-- rmqbench gate -->"), []byte("<!-- rmqbench history -->"), []byte(`<testsuites name="rmqbench gate"`)}
+var fileSignatures = [][]byte{
+	[]byte("<!-- rmqbench gate -->"), []byte("<!-- rmqbench history -->"), []byte(`<testsuites name="rmqbench gate"`),
+}
 
 // SameKind reports whether old and now are rmqbench files of the same kind (HTML page, Markdown or JUnit XML),
 // so that now may overwrite old.

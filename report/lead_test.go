@@ -61,7 +61,9 @@ func TestHeaderFoldsLongLists(t *testing.T) {
 		t.Fatal(err)
 	}
 	rest := b.String()
-	for _, want := range []string{"threshold 3", "<summary>8 more", "threshold 4", "threshold 11", "reason 1", "<summary>10 more", "reason 2", "reason 11"} {
+	for _, want := range []string{
+		"threshold 3", "<summary>8 more", "threshold 4", "threshold 11", "reason 1", "<summary>10 more", "reason 2", "reason 11",
+	} {
 		var found bool
 		_, rest, found = strings.Cut(rest, want)
 		if !found {

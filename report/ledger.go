@@ -14,14 +14,21 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 	sum := rec.Run.Ledger
 	s := &doc.Section{ID: "ledger", Title: l.Sprintf("Ledger"), Brief: true, Charts: []string{"order"}}
 	if rec.Recovered && sum.Sent == 0 && !sum.ConsumesOnly {
-		s.Lead = []string{l.Sprintf("The generator was killed before it saved its ledger, so the outcome of the messages is not known.")}
+		s.Lead = []string{
+			l.Sprintf("The generator was killed before it saved its ledger, so the outcome of the messages is not known."),
+		}
 		return s
 	}
 	if rec.Recovered {
-		s.Caveats = []string{l.Sprintf("The generator was killed. Its ledger was last saved at %s. Messages that had not been received by then may have been in flight, and do not count as lost.",
+		s.Caveats = []string{l.Sprintf("The generator was killed. Its ledger was last saved at %s. Messages that had not "+
+			"been received by then may have been in flight, and do not count as lost.",
 			rec.LedgerAsOf.UTC().Format("15:04:05 UTC"))}
 	}
-	t := doc.Table{Caption: l.Sprintf("Every message, warm-up included"), TextColumns: 1, Head: l.Headings("", "Messages", "Meaning")}
+	t := doc.Table{
+		Caption:     l.Sprintf("Every message, warm-up included"),
+		TextColumns: 1,
+		Head:        l.Headings("", "Messages", "Meaning"),
+	}
 	for _, r := range ledgerRows(l) {
 		r.violation = r.violation && !(r.metric == "foreign" && rec.Run.Profile.ClientOnly) // others may use the topics
 		n, _ := sum.Value("", r.metric)
@@ -30,7 +37,8 @@ func ledgerSection(l locale.Language, rec *results.Record) *doc.Section {
 			shown = slices.Contains(results.ConsumerOnlyCounts, r.metric)
 		}
 		if shown || n > 0 {
-			t.AddIf(r.violation && n > 0 && coverage(rec, "", r.metric) == results.Checked, r.name, ledgerCell(l, rec, "", r.metric), doc.Prose(r.meaning))
+			t.AddIf(r.violation && n > 0 && coverage(rec, "", r.metric) == results.Checked, r.name,
+				ledgerCell(l, rec, "", r.metric), doc.Prose(r.meaning))
 		}
 	}
 	s.Tables = []doc.Table{t}
@@ -82,23 +90,29 @@ type ledgerRow struct {
 func ledgerRows(l locale.Language) []ledgerRow {
 	return []ledgerRow{
 		{l.Sprintf("Sent"), "sent", true, false, l.Sprintf("passed to the driver")},
-		{l.Sprintf("Resent"), "resent", false, false, l.Sprintf("further attempts that the client made on its own; latencies include them")},
+		{l.Sprintf("Resent"), "resent", false, false,
+			l.Sprintf("further attempts that the client made on its own; latencies include them")},
 		{l.Sprintf("Acknowledged"), "acked", true, false, l.Sprintf("stored as requested")},
 		{l.Sprintf("Failed"), "failed", true, false, l.Sprintf("error response, or could not be sent")},
-		{l.Sprintf("Failed, received"), "failedReceived", false, false, l.Sprintf("stored in spite of the error: a group received them")},
+		{l.Sprintf("Failed, received"), "failedReceived", false, false,
+			l.Sprintf("stored in spite of the error: a group received them")},
 		{l.Sprintf("Unknown"), "unknown", true, false, l.Sprintf("no response, or sent one-way: may or may not be stored")},
 		{l.Sprintf("Unknown, received"), "unknownReceived", false, false, l.Sprintf("stored after all: a group received them")},
 		{l.Sprintf("Received"), "received", true, false, l.Sprintf("by all consumer groups together")},
 		{l.Sprintf("Retried"), "retried", false, false, l.Sprintf("delivered again after the consumer failed them")},
 		{l.Sprintf("Replayed"), "replayed", false, false, l.Sprintf("delivered again after the group was rewound")},
-		{l.Sprintf("Redelivered"), "redelivered", false, false, l.Sprintf("delivered again: uncommitted during a rebalance or failover")},
+		{l.Sprintf("Redelivered"), "redelivered", false, false,
+			l.Sprintf("delivered again: uncommitted during a rebalance or failover")},
 		{l.Sprintf("Copies"), "copies", false, false, l.Sprintf("received again because the client had sent them again")},
 		{l.Sprintf("Dead letters"), "dead", false, false, l.Sprintf("moved to the dead letter queue after their last retry")},
-		{l.Sprintf("Rolled back"), "rolledBack", false, false, l.Sprintf("half messages that must not be delivered; phases count them as acked")},
-		{l.Sprintf("Not consumed"), "left", false, false, l.Sprintf("acknowledged, but not consumed when the run ended; may or may not be lost")},
+		{l.Sprintf("Rolled back"), "rolledBack", false, false,
+			l.Sprintf("half messages that must not be delivered; phases count them as acked")},
+		{l.Sprintf("Not consumed"), "left", false, false,
+			l.Sprintf("acknowledged, but not consumed when the run ended; may or may not be lost")},
 		{l.Sprintf("Not checked"), "unchecked", false, false, l.Sprintf("acknowledged, but no consumer group subscribes to them")},
 		{l.Sprintf("Lost"), "lost", true, true, l.Sprintf("acknowledged, never received by a group")},
-		{l.Sprintf("Gaps"), results.KindGap, false, true, l.Sprintf("missing among the messages of another run: lost, or their send failed")},
+		{l.Sprintf("Gaps"), results.KindGap, false, true,
+			l.Sprintf("missing among the messages of another run: lost, or their send failed")},
 		{l.Sprintf("Duplicated"), "duplicated", true, true, l.Sprintf("received again by the same group, without a cause")},
 		{l.Sprintf("Out of order"), "outOfOrder", true, true, l.Sprintf("per key, if the workload requires order")},
 		{l.Sprintf("Not replayed"), "notReplayed", false, true, l.Sprintf("not delivered again after the group was rewound")},
@@ -194,7 +208,8 @@ func groupLedgerTable(l locale.Language, rec *results.Record) doc.Table {
 	for _, g := range sum.Groups {
 		acked := doc.Count(g.Expected).If(g.Expected >= 0) // otherwise only the broker can evaluate the group's filter
 		lost := g.Lost > 0 && coverage(rec, g.Name, "lost") == results.Checked
-		t.AddIf(lost || g.Duplicated+g.OutOfOrder+g.NotReplayed+present.OrZero(g.SkippedOffsets)+present.OrZero(g.BackwardSteps) > 0, locale.Clean(g.Name), acked)
+		t.AddIf(lost || g.Duplicated+g.OutOfOrder+g.NotReplayed+present.OrZero(g.SkippedOffsets)+present.OrZero(g.BackwardSteps) > 0,
+			locale.Clean(g.Name), acked)
 	}
 	for _, metric := range groupCounts {
 		always := metric == "received" || metric == "lost" || metric == "duplicated" ||

@@ -24,7 +24,8 @@ func runs() map[string]reporttest.Spec {
 	manyPhases := reporttest.Healthy()
 	manyPhases.Phases = nil
 	for i := range 30 {
-		manyPhases.Phases = append(manyPhases.Phases, reporttest.Phase{Name: fmt.Sprintf("step number %d", i+1), Seconds: 2, From: float64(20 * (i + 1)), To: float64(20 * (i + 1))})
+		manyPhases.Phases = append(manyPhases.Phases,
+			reporttest.Phase{Name: fmt.Sprintf("step number %d", i+1), Seconds: 2, From: float64(20 * (i + 1)), To: float64(20 * (i + 1))})
 	}
 	return map[string]reporttest.Spec{
 		"healthy": reporttest.Healthy(), "stalled": reporttest.Stalled(), "killed": killed, "one phase": onePhase, "silent": silent,

@@ -22,7 +22,11 @@ func warnClosedLoops(l locale.Language, phases []results.Phase) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{l.Sprintf("Closed loop (%s): each sender waits for a response before it sends again, so a slow target gets fewer requests. Latency is measured from the call and omits queueing delay (coordinated omission). Do not compare it with an open loop.", l.List(names))}
+	return []string{
+		l.Sprintf("Closed loop (%s): each sender waits for a response before it sends again, so a slow target gets fewer "+
+			"requests. Latency is measured from the call and omits queueing delay (coordinated omission). Do not compare it "+
+			"with an open loop.", l.List(names)),
+	}
 }
 
 // groupOperations returns the per-group operations with a name.
@@ -113,7 +117,8 @@ func replySection(l locale.Language, rec *results.Record) *doc.Section {
 		Brief:  true,
 		Charts: []string{"reply"},
 		Lead: []string{
-			l.Sprintf("From the intended time of a request until its reply arrived. This includes both trips through the broker and the work of the consumer that replied.")},
+			l.Sprintf("From the intended time of a request until its reply arrived. This includes both trips through the " +
+				"broker and the work of the consumer that replied.")},
 	}
 	got := doc.Table{
 		Caption:     l.Sprintf("Requests"),
@@ -124,7 +129,8 @@ func replySection(l locale.Language, rec *results.Record) *doc.Section {
 	for _, p := range rec.Run.Phases {
 		if o := present.Operation(p, results.OpReply); o != nil {
 			missing := max(0, o.Planned-o.Count)
-			got.AddIf(missing > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), doc.Count(missing), offeredRate(p, o), ratePerSecond(o.Rate))
+			got.AddIf(missing > 0, phaseName(l, p), doc.Count(o.Planned), doc.Count(o.Count), doc.Count(missing),
+				offeredRate(p, o), ratePerSecond(o.Rate))
 			addLatency(l, rec, &lat, o.Name, o.Latency, phaseName(l, p))
 		}
 	}
@@ -139,7 +145,8 @@ func deliverySection(g runReport) *doc.Section {
 		Brief:  true,
 		Charts: []string{"delivery"},
 		Lead: []string{
-			l.Sprintf("Lateness is the time from when a message was due until the consumer received it. Early messages are counted separately and excluded from the percentiles.")},
+			l.Sprintf("Lateness is the time from when a message was due until the consumer received it. Early messages are " +
+				"counted separately and excluded from the percentiles.")},
 	}
 	t := doc.Table{Caption: l.Sprintf("Delayed messages"), TextColumns: 2, Head: l.Headings("Phase", "Group", "Delivered", "Early")}
 	late := latencyTable(l, g.Record, l.Sprintf("How late messages were delivered"), t.Head[1])
@@ -203,7 +210,10 @@ func catchUpSection(l locale.Language, run *results.Run) *doc.Section {
 		Brief:  true,
 		Charts: []string{"backlog"},
 		Lead: []string{
-			l.Sprintf("The backlog counts the messages that were acknowledged and due, but not yet received, when a phase began. “Caught up” is how long the consumers needed for it. The drain rate is that of the slowest group. It counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain rate minus the send rate.")},
+			l.Sprintf("The backlog counts the messages that were acknowledged and due, but not yet received, when a phase " +
+				"began. “Caught up” is how long the consumers needed for it. The drain rate is that of the slowest group. It " +
+				"counts all first deliveries in that time, including those of new messages, so the backlog shrank by the drain " +
+				"rate minus the send rate.")},
 	}.With(t)
 }
 
@@ -228,7 +238,12 @@ func phaseName(l locale.Language, p results.Phase) string {
 
 func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 	run := &rec.Run
-	s := &doc.Section{ID: "phases", Title: l.Sprintf("Phases"), Brief: true, Charts: []string{"rate", "latency", "throughput", "errors"}}
+	s := &doc.Section{
+		ID:     "phases",
+		Title:  l.Sprintf("Phases"),
+		Brief:  true,
+		Charts: []string{"rate", "latency", "throughput", "errors"},
+	}
 	sent := doc.Table{
 		Caption:     l.Sprintf("Sent"),
 		TextColumns: 1,
@@ -266,13 +281,16 @@ func phasesSection(l locale.Language, rec *results.Record) *doc.Section {
 		s.Lead = []string{l.Sprintf("No messages were sent.")}
 		return s
 	}
-	belongs := l.Sprintf("Counts and latencies refer to the messages that were due in a phase. Acked/s is the throughput: the acknowledgements received during the phase, divided by its length.")
+	belongs := l.Sprintf("Counts and latencies refer to the messages that were due in a phase. Acked/s is the " +
+		"throughput: the acknowledgements received during the phase, divided by its length.")
 	if rec.Recovered {
-		belongs = l.Sprintf("The summary was lost with the generator. These results come from the timeline and the histogram logs, which count a message in the phase in which its response arrived.")
+		belongs = l.Sprintf("The summary was lost with the generator. These results come from the timeline and the " +
+			"histogram logs, which count a message in the phase in which its response arrived.")
 	}
 	s.Lead = append(s.Lead, l.Paragraph(belongs, l.Sprintf("A dash means that there are too few samples for the percentile.")))
 	if failures > 0 {
-		s.Lead = append(s.Lead, l.Sprintf("Messages with an error rank as slower than all others. A percentile that falls among them is shown as n/a."))
+		s.Lead = append(s.Lead,
+			l.Sprintf("Messages with an error rank as slower than all others. A percentile that falls among them is shown as n/a."))
 	}
 	s.Caveats = warnClosedLoops(l, run.Phases)
 	s.AddTables(sent, kind, intended, service, failed)
@@ -291,7 +309,8 @@ func addErrorKinds(l locale.Language, t *doc.Table, p results.Phase, o *results.
 	}
 	for _, k := range slices.Sorted(maps.Keys(o.Errors)) {
 		if n := o.Errors[k]; n > 0 {
-			t.Add(phaseName(l, p), outcomes[results.OutcomeOf(k)], l.Term(k), doc.Count(n), doc.Percent(float64(n)/float64(max(o.Planned, n))))
+			t.Add(phaseName(l, p), outcomes[results.OutcomeOf(k)], l.Term(k), doc.Count(n),
+				doc.Percent(float64(n)/float64(max(o.Planned, n))))
 		}
 	}
 }
@@ -355,9 +374,13 @@ func endToEndSection(l locale.Language, rec *results.Record) *doc.Section {
 			addLatency(l, rec, &lat, o.Name, o.Latency, phaseName(l, p))
 		}
 	}
-	s.Lead = []string{l.Sprintf("Expected counts the acknowledged messages, and others that turned out to be stored, once for each consumer group.")}
+	s.Lead = []string{
+		l.Sprintf("Expected counts the acknowledged messages, and others that turned out to be stored, once for each consumer group."),
+	}
 	if run.Ledger.ConsumesOnly {
-		s.Lead = []string{l.Sprintf("A message belongs to the phase in which it was received. Only the messages of an rmqbench run have a latency.")}
+		s.Lead = []string{
+			l.Sprintf("A message belongs to the phase in which it was received. Only the messages of an rmqbench run have a latency."),
+		}
 		got = *consumptionRows(l, run)
 		got.Caption = l.Sprintf("Received")
 	}
@@ -374,6 +397,7 @@ func percentileSection(g runReport) *doc.Section {
 		Charts: []string{"percentiles", "histogram", "heatmap-send", "heatmap-end-to-end"},
 		Lead: []string{
 			g.Lang.Sprintf(
-				"The axis is logarithmic in the tail, so each additional nine is equally wide. Where the latency from the intended time rises above the service time, messages waited before they were sent.")},
+				"The axis is logarithmic in the tail, so each additional nine is equally wide. Where the latency from the " +
+					"intended time rises above the service time, messages waited before they were sent.")},
 	}
 }

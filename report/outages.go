@@ -67,7 +67,9 @@ func outagesSection(l locale.Language, run *results.Run) *doc.Section {
 		Brief:  true,
 		Tables: []doc.Table{*outageTable(l, run)},
 		Lead: []string{
-			l.Sprintf("In an outage, a broker served none of the workload's producers, or delivered nothing to a consumer group that was waiting. Its start and its end are each uncertain by the resolution, which a higher rate improves. Missing messages were acknowledged, and in no queue after the run.")},
+			l.Sprintf("In an outage, a broker served none of the workload's producers, or delivered nothing to a consumer " +
+				"group that was waiting. Its start and its end are each uncertain by the resolution, which a higher rate " +
+				"improves. Missing messages were acknowledged, and in no queue after the run.")},
 	}
 }
 

@@ -3,8 +3,8 @@
 //
 // A report is a function of a results.Record: nothing is measured here, and nothing is omitted because it looks
 // bad. A value that was not measured is never shown as 0. Every format uses the same order: the
-// verdict, the thresholds, the conclusion about the run's leading question, lost messages, and then the details. All functions are safe
-// for concurrent use on different records.
+// verdict, the thresholds, the conclusion about the run's leading question, lost messages, and then the details. All
+// functions are safe for concurrent use on different records.
 //
 // To show a new metric, add a row or fact to the function that builds its section, and the Chinese text of its
 // label to locale/zh.json.
@@ -123,12 +123,14 @@ func newDocument(g runReport) *doc.Document {
 	if strings.Contains(v.Sentence, v.Summary) {
 		v.Summary = ""
 	}
-	v.Add(thresholdsSection(l, v.Thresholds), phasesSection(l, rec), outagesSection(l, run), faultsSection(l, run), eventsSection(l, run),
+	v.Add(thresholdsSection(l, v.Thresholds), phasesSection(l, rec), outagesSection(l, run), faultsSection(l, run),
+		eventsSection(l, run),
 		breakdownSection(l, &run.Diagnosis),
 		rejectionsSection(l, run), catchUpSection(l, run), replySection(l, rec), deliverySection(g), endToEndSection(l, rec),
 		prioritiesSection(l, rec), percentileSection(g), brokersSection(l, rec), groupsSection(l, rec), ledgerSection(l, rec),
 		nodesSection(l, rec), generatorSection(l, run),
-		fleetSection(l, run), limitsSection(l, run), environmentSection(l, run), reproduceSection(l, run), problemsSection(l, g.Problems))
+		fleetSection(l, run), limitsSection(l, run), environmentSection(l, run), reproduceSection(l, run), problemsSection(l,
+			g.Problems))
 	for _, id := range slices.Backward(lead.sections) {
 		if i := slices.IndexFunc(v.Sections, func(s doc.Section) bool { return s.ID == id }); i > 0 {
 			v.Sections = slices.Concat(v.Sections[i:i+1], v.Sections[:i], v.Sections[i+1:])

@@ -18,9 +18,14 @@ func generatorSection(l locale.Language, run *results.Run) *doc.Section {
 		Title: l.Sprintf("Generator"),
 		Brief: true,
 		Lead: []string{
-			l.Sprintf("How accurately the generator followed its schedule. Lateness is the time of the actual call minus the intended time. Latencies from the intended time include it.")},
+			l.Sprintf("How accurately the generator followed its schedule. Lateness is the time of the actual call minus the " +
+				"intended time. Latencies from the intended time include it.")},
 	}
-	t := doc.Table{Caption: l.Sprintf("Lateness of sends"), TextColumns: 1, Head: l.Headings("Samples", "p50", "p90", "p99", "p99.9", "Max")}
+	t := doc.Table{
+		Caption:     l.Sprintf("Lateness of sends"),
+		TextColumns: 1,
+		Head:        l.Headings("Samples", "p50", "p90", "p99", "p99.9", "Max"),
+	}
 	if late := g.Lateness; late.Count > 0 {
 		t.Add(doc.Count(late.Count), present.OptionalMicros(late.P50), present.OptionalMicros(late.P90),
 			present.OptionalMicros(late.P99), present.OptionalMicros(late.P999), doc.Micros(late.Max))
@@ -62,12 +67,23 @@ func cpuTime(s float64) doc.Cell { return doc.Micros(s * 1e6).If(s >= 0) }
 
 func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 	run := &rec.Run
-	s := &doc.Section{ID: "nodes", Title: l.Sprintf("Nodes and resources"), Brief: true, Charts: []string{"cpu", "memory", "replication"}}
+	s := &doc.Section{
+		ID:     "nodes",
+		Title:  l.Sprintf("Nodes and resources"),
+		Brief:  true,
+		Charts: []string{"cpu", "memory", "replication"},
+	}
 	used := slices.ContainsFunc(run.Nodes, func(n results.Node) bool { return isMonitored(&n) })
 	if used {
-		s.Lead = []string{l.Sprintf("Anonymous RSS excludes the pages of mapped files, which the kernel can reclaim. CPU per message excludes the warm-up.")}
+		s.Lead = []string{
+			l.Sprintf("Anonymous RSS excludes the pages of mapped files, which the kernel can reclaim. CPU per message " +
+				"excludes the warm-up."),
+		}
 	} else {
-		s.Lead = []string{l.Sprintf("The nodes' resource usage is not known: they run elsewhere, this system cannot measure it, or the run ended before its summary was written.")}
+		s.Lead = []string{
+			l.Sprintf("The nodes' resource usage is not known: they run elsewhere, this system cannot measure it, or the run " +
+				"ended before its summary was written."),
+		}
 	}
 	if len(run.Nodes) == 0 {
 		return s
@@ -82,13 +98,19 @@ func nodesSection(l locale.Language, rec *results.Record) *doc.Section {
 		micros, known := rec.CPUPerMessage(n.Name)
 		each := doc.Micros(micros).If(known)
 		if isMonitored(&n) {
-			t.Add(locale.Clean(n.Name), cpuTime(n.CPUSeconds), each, doc.Bytes(n.AnonBytes), doc.Bytes(n.PeakAnonBytes), doc.Bytes(n.FileBytes))
+			t.Add(locale.Clean(n.Name), cpuTime(n.CPUSeconds), each, doc.Bytes(n.AnonBytes), doc.Bytes(n.PeakAnonBytes),
+				doc.Bytes(n.FileBytes))
 		} else if used {
 			t.Add(locale.Clean(n.Name), locale.None, locale.None, locale.None, locale.None, locale.None)
 		}
-		where.Add(locale.Clean(n.Name), locale.Clean(n.Role), locale.Clean(n.Address), cmp.Or(locale.Clean(n.Version), l.Sprintf("not measured")))
+		where.Add(locale.Clean(n.Name), locale.Clean(n.Role), locale.Clean(n.Address),
+			cmp.Or(locale.Clean(n.Version), l.Sprintf("not measured")))
 		if n.Command != "" {
-			s.Code = append(s.Code, doc.Code{Title: l.Sprintf("How %s was started", locale.Clean(n.Name)), Text: locale.Clean(n.Command), Collapsed: true})
+			s.Code = append(s.Code, doc.Code{
+				Title:     l.Sprintf("How %s was started", locale.Clean(n.Name)),
+				Text:      locale.Clean(n.Command),
+				Collapsed: true,
+			})
 		}
 	}
 	where.Collapsed = used
@@ -129,7 +151,8 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 		Head:        l.Headings("Generator", "Host", "Clock offset", "Drift", "Lateness p99", "CPU time"),
 	}
 	for _, g := range run.Generators {
-		offset := doc.Number(locale.Micros(g.ClockOffsetMicros)+" ± "+locale.Micros(g.ClockUncertaintyMicros), float64(g.ClockOffsetMicros))
+		offset := doc.Number(locale.Micros(g.ClockOffsetMicros)+" ± "+locale.Micros(g.ClockUncertaintyMicros),
+			float64(g.ClockOffsetMicros))
 		usage := cmp.Or(g.Usage, &results.Generator{})
 		cpu := cpuTime(usage.CPUSeconds).If(usage.RSSBytes > 0) // otherwise it died, or its system has no /proc
 		t.Add(strconv.Itoa(g.Index), present.OrUnknown(l, g.Host), offset.If(g.ClockUncertaintyMicros > 0),
@@ -141,8 +164,10 @@ func fleetSection(l locale.Language, run *results.Run) *doc.Section {
 		Brief:  true,
 		Tables: []doc.Table{t},
 		Lead: []string{
-			l.Sprintf("These generators shared the load. Offsets are from the coordinator's clock, and the drift is their change during the run."),
-			l.Sprintf("End-to-end latency is corrected by the offsets. Between two generators, their uncertainties and drifts remain as an error."),
+			l.Sprintf("These generators shared the load. Offsets are from the coordinator's clock, and the drift is their " +
+				"change during the run."),
+			l.Sprintf("End-to-end latency is corrected by the offsets. Between two generators, their uncertainties and drifts " +
+				"remain as an error."),
 		},
 	}
 }
@@ -151,10 +176,17 @@ func limitsSection(l locale.Language, run *results.Run) *doc.Section {
 	s := &doc.Section{ID: "limits", Title: l.Sprintf("Limits of the machine"), Brief: true}
 	c := run.Calibration
 	if c == nil {
-		s.Lead = []string{l.Sprintf("The limits were not measured. Run `rmqbench calibrate` once, and later reports will show how close a run came to them.")}
+		s.Lead = []string{
+			l.Sprintf("The limits were not measured. Run `rmqbench calibrate` once, and later reports will show how close a " +
+				"run came to them."),
+		}
 		return s
 	}
-	t := doc.Table{Caption: l.Sprintf("This run compared with the limits"), TextColumns: 1, Head: l.Headings("", "Limit", "This run", "Share")}
+	t := doc.Table{
+		Caption:     l.Sprintf("This run compared with the limits"),
+		TextColumns: 1,
+		Head:        l.Headings("", "Limit", "This run", "Share"),
+	}
 	p, o := peakPhase(run, results.OpSend, func(_ results.Phase, o *results.Operation) bool { return o.Count > 0 })
 	if o != nil {
 		addRateLimits(l, &t, run, p, o)
@@ -164,9 +196,13 @@ func limitsSection(l locale.Language, run *results.Run) *doc.Section {
 		addLatencyLimit(&t, l.Sprintf("Timer delay p99.9 (this run: lateness)"), c.TimerP999, *late)
 	}
 	s.AddTables(t)
-	s.Lead = []string{l.Sprintf("The limits of this machine, measured without a broker: an echo server, and appends to a file. A rate near its limit says more about the machine than about the target.")}
+	s.Lead = []string{
+		l.Sprintf("The limits of this machine, measured without a broker: an echo server, and appends to a file. A rate " +
+			"near its limit says more about the machine than about the target."),
+	}
 	if n := run.Environment.Cores; n > 0 && c.Cores > 0 && n != c.Cores {
-		s.Caveats = append(s.Caveats, l.Sprintf("The limits were measured with %d cores, the run had %d: measure them again with `rmqbench calibrate`.", c.Cores, n))
+		s.Caveats = append(s.Caveats,
+			l.Sprintf("The limits were measured with %d cores, the run had %d: measure them again with `rmqbench calibrate`.", c.Cores, n))
 	}
 	s.Facts = limitFacts(l, c)
 	return s
@@ -193,7 +229,9 @@ func formatNanos(n float64) string {
 
 // peakPhase returns the phase with the highest throughput of an operation, among those that keep accepts. The operation
 // is nil if there is no such phase.
-func peakPhase(run *results.Run, name string, keep func(results.Phase, *results.Operation) bool) (results.Phase, *results.Operation) {
+func peakPhase(
+	run *results.Run, name string, keep func(results.Phase, *results.Operation) bool,
+) (results.Phase, *results.Operation) {
 	var best results.Phase
 	var op *results.Operation
 	for _, p := range run.Phases {
@@ -208,7 +246,8 @@ func addRateLimits(l locale.Language, t *doc.Table, run *results.Run, p results.
 	c := run.Calibration
 	where := locale.Clean(p.Name)
 	if sends := o.SendRate(); c.LoopbackPerSec > 0 && sends > 0 {
-		t.Add(l.Sprintf("Sends over loopback (this run: %s)", where), doc.Rate(c.LoopbackPerSec), doc.Rate(sends), doc.Percent(sends/c.LoopbackPerSec))
+		t.Add(l.Sprintf("Sends over loopback (this run: %s)", where), doc.Rate(c.LoopbackPerSec), doc.Rate(sends),
+			doc.Percent(sends/c.LoopbackPerSec))
 	}
 	if bytes, _ := o.ByteRate(); c.AppendBytesSec > 0 && bytes > 0 {
 		t.Add(l.Sprintf("Appended to the disk (this run: %s)", where), doc.ByteRate(c.AppendBytesSec),

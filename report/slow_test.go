@@ -18,7 +18,9 @@ func TestSummaryFits(t *testing.T) {
 	for _, status := range []results.Status{results.Valid, results.Invalid, results.Incomplete} {
 		for _, every := range []int{1, 13} {
 			rec := crowded(status, 100, func(i int) bool { return i%every != 0 })
-			for _, o := range []tty.Options{{Width: 20}, {Width: 80, Color: true}, {Width: 80, Lang: locale.Chinese}, {Width: 45, Lang: locale.Chinese}} {
+			for _, o := range []tty.Options{
+				{Width: 20}, {Width: 80, Color: true}, {Width: 80, Lang: locale.Chinese}, {Width: 45, Lang: locale.Chinese},
+			} {
 				series := make([]*results.Record, 35)
 				for i := range series {
 					series[i] = rec

@@ -52,7 +52,8 @@ func headFacts(l locale.Language, run *results.Run) []doc.Fact {
 	if !run.Finished.IsZero() {
 		took = locale.LongDuration(run.Finished.Sub(run.Started))
 	}
-	kind := map[string]string{"go": l.Sprintf("Go nodes"), "java": l.Sprintf("Java nodes"), "external": l.Sprintf("external cluster")}[run.Profile.Kind]
+	kind := map[string]string{"go": l.Sprintf("Go nodes"), "java": l.Sprintf("Java nodes"),
+		"external": l.Sprintf("external cluster")}[run.Profile.Kind]
 	if run.Profile.ClientOnly {
 		kind = l.Sprintf("external cluster, client-only")
 	}
@@ -108,7 +109,11 @@ func sendHeadlines(l locale.Language, p results.Phase, o *results.Operation) (la
 			doc.Headline{Label: l.Sprintf("Acknowledged rate"), Value: locale.None, Note: nothing}
 	}
 	if o.IsOneWay() {
-		return doc.Headline{Label: l.Sprintf("p99 send latency"), Value: locale.None, Note: l.Sprintf("one-way sends are not acknowledged")},
+		return doc.Headline{
+				Label: l.Sprintf("p99 send latency"),
+				Value: locale.None,
+				Note:  l.Sprintf("one-way sends are not acknowledged"),
+			},
 			doc.Headline{
 				Label: l.Sprintf("Sent one-way"),
 				Value: locale.Rate(results.PerSecond(o.OneWay, p.Length())),
@@ -159,9 +164,17 @@ func lostHeadline(l locale.Language, rec *results.Record) doc.Headline {
 	case rec.Recovered && sum.Sent == 0:
 		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("the ledger was lost with the generator")}
 	case rec.Recovered:
-		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("the ledger was last saved some time before the generator was killed")}
+		return doc.Headline{
+			Label: label,
+			Value: unknown,
+			Note:  l.Sprintf("the ledger was last saved some time before the generator was killed"),
+		}
 	case len(sum.Groups) > 0 && !slices.ContainsFunc(sum.Groups, func(g results.GroupLedger) bool { return g.Expected >= 0 }):
-		return doc.Headline{Label: label, Value: unknown, Note: l.Sprintf("only the broker can evaluate the SQL filters of the consumer groups")}
+		return doc.Headline{
+			Label: label,
+			Value: unknown,
+			Note:  l.Sprintf("only the broker can evaluate the SQL filters of the consumer groups"),
+		}
 	case sum.Left > 0 && sum.Lost == 0:
 		n.Value = unknown
 		n.Note = l.Sprintf("%s had not been consumed when the run ended, ", locale.Count(sum.Left))

@@ -113,8 +113,12 @@ func TestMarkdownTables(t *testing.T) {
 
 func TestSentences(t *testing.T) {
 	t.Parallel()
-	got := locale.English.Sentences(results.Verdict{Reasons: []string{"the broker died", "Done.", "", "über 1%", "<b>", "one is down\ntwo did not start: its last lines:\n    no room\n    \tat home"}}.Messages())
-	want := []string{"The broker died.", "Done.", "Über 1%.", "<b>", "One is down.", "Two did not start: its last lines: no room at home."}
+	got := locale.English.Sentences(
+		results.Verdict{Reasons: []string{"the broker died", "Done.", "", "über 1%", "<b>",
+			"one is down\ntwo did not start: its last lines:\n    no room\n    \tat home"}}.Messages())
+	want := []string{
+		"The broker died.", "Done.", "Über 1%.", "<b>", "One is down.", "Two did not start: its last lines: no room at home.",
+	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Error(d)
 	}
@@ -123,9 +127,11 @@ func TestSentences(t *testing.T) {
 // Deliveries to a group with an unknown expected count do not offset what another group is missing.
 func TestMissingByGroup(t *testing.T) {
 	t.Parallel()
-	s := endToEndSection(locale.English, &results.Record{Run: results.Run{Phases: []results.Phase{{Name: "rush", Operations: []results.Operation{
-		{Name: results.OpReceive, Planned: 1000, Count: 1750}, {Name: results.OpReceive, Group: "billing", Planned: 1000, Count: 950}, {Name: results.OpReceive, Group: "sql", Count: 800},
-	}}}}})
+	s := endToEndSection(locale.English,
+		&results.Record{Run: results.Run{Phases: []results.Phase{{Name: "rush", Operations: []results.Operation{
+			{Name: results.OpReceive, Planned: 1000, Count: 1750}, {Name: results.OpReceive, Group: "billing", Planned: 1000,
+				Count: 950}, {Name: results.OpReceive, Group: "sql", Count: 800},
+		}}}}})
 	if got := s.Tables[0].Rows[0].Cells[3].Text; got != "50" {
 		t.Errorf("%s are missing, want 50", got)
 	}
@@ -138,7 +144,8 @@ func TestThresholdsOfAnIncompleteRun(t *testing.T) {
 		{Expression: "send.p99 <= 50ms", Passed: true}, {Expression: "lost == 0", Open: true},
 	}}
 	got, sentence, failed := thresholdTable(locale.English, run)
-	if failed || len(got.BadRows()) > 0 || !strings.Contains(sentence, "not evaluated") || got.Rows[0].Cells[0].Text != "? not proven" {
+	if failed || len(got.BadRows()) > 0 || !strings.Contains(sentence, "not evaluated") ||
+		got.Rows[0].Cells[0].Text != "? not proven" {
 		t.Errorf("%s %+v", sentence, got.Rows)
 	}
 
@@ -151,7 +158,9 @@ func TestThresholdsOfAnIncompleteRun(t *testing.T) {
 func TestCommand(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ got, want string }{
-		{reproduceCommand(&results.Run{Workload: results.Workload{File: "a b.yaml"}, Profile: results.Profile{Name: "external", File: "./prod.yaml"}, Driver: "wire"}),
+		{reproduceCommand(&results.Run{
+			Workload: results.Workload{File: "a b.yaml"}, Profile: results.Profile{Name: "external", File: "./prod.yaml"}, Driver: "wire",
+		}),
 			"rmqbench run 'a b.yaml' --profile ./prod.yaml --driver wire"},
 		{present.Command([]string{"a=b", "it's $x", ""}), `a=b 'it'\''s $x' ''`},
 	} {
@@ -164,11 +173,12 @@ func TestCommand(t *testing.T) {
 func TestBrokersSection(t *testing.T) {
 	t.Parallel()
 	us := int64(700)
-	rec := &results.Record{Percentiles: []string{"p75"}, Run: results.Run{Phases: []results.Phase{{Name: "rush", Brokers: []results.Operation{
-		{Name: results.OpSend, Broker: "broker-a", Planned: 9, Count: 9, Completed: 9, CompletedBytes: 18e6, Rate: 1,
-			Latency: results.Latency{Count: 9, Mean: 500, Max: 900, Others: map[string]*int64{"p75": &us}}},
-		{Name: results.OpSend, Broker: results.Unattributed, Planned: 4, Errors: map[string]int64{"not sent": 4}},
-	}}}}}
+	rec := &results.Record{Percentiles: []string{"p75"},
+		Run: results.Run{Phases: []results.Phase{{Name: "rush", Brokers: []results.Operation{
+			{Name: results.OpSend, Broker: "broker-a", Planned: 9, Count: 9, Completed: 9, CompletedBytes: 18e6, Rate: 1,
+				Latency: results.Latency{Count: 9, Mean: 500, Max: 900, Others: map[string]*int64{"p75": &us}}},
+			{Name: results.OpSend, Broker: results.Unattributed, Planned: 4, Errors: map[string]int64{"not sent": 4}},
+		}}}}}
 	var got []string
 	for _, table := range brokersSection(locale.English, rec).Tables {
 		for _, row := range table.Rows {
@@ -189,7 +199,8 @@ func TestBrokersSection(t *testing.T) {
 func TestMeanIsRoundedOnce(t *testing.T) {
 	t.Parallel()
 	for _, mean := range []float64{45.64, 896.7, 1234.6} {
-		if got := present.Latency(locale.English, results.OpSend, &results.Latency{Count: 1, Mean: mean}, "mean").Text; got != locale.Micros(mean) {
+		if got := present.Latency(locale.English, results.OpSend, &results.Latency{Count: 1, Mean: mean},
+			"mean").Text; got != locale.Micros(mean) {
 			t.Errorf("%v µs is shown as %s", mean, got)
 		}
 	}

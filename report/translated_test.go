@@ -15,7 +15,9 @@ import (
 func TestChineseMeasured(t *testing.T) {
 	t.Parallel()
 	actual := i18n.Coded("actual.window", "%s in the %s until %s", i18n.Coded("actual.noSamples", "no samples"), "10s", "40s")
-	run := &results.Run{Thresholds: []results.Threshold{results.Threshold{}.WithActual(actual), {Actual: "12ms"}, {Actual: actual.Text}}}
+	run := &results.Run{
+		Thresholds: []results.Threshold{results.Threshold{}.WithActual(actual), {Actual: "12ms"}, {Actual: actual.Text}},
+	}
 	table, _, _ := thresholdTable(locale.Chinese, run)
 	for i, want := range []string{"没有样本（到 40s 为止的 10s 内）", "实测 12ms", actual.Text} {
 		if got := table.Rows[i].Cells[2].Text; got != want {
@@ -29,7 +31,8 @@ func TestChineseReportHasNoEnglish(t *testing.T) {
 	t.Parallel()
 	english := regexp.MustCompile(`\b[a-z]{2,} [a-z]{2,}\b`)
 	names := regexp.MustCompile("`[^`]*`|step number|" + // and the uncoded texts of the synthetic runs
-		"(queues were spread|Find what|nothing was taken|set to 10 s ago|the process could|A send waited|send threads wait|broker busy|not available now|The generator was late).*")
+		"(queues were spread|Find what|nothing was taken|set to 10 s ago|the process could|A send waited|send threads " +
+		"wait|broker busy|not available now|The generator was late).*")
 	for name, m := range runs() {
 		if name == "hostile" {
 			continue // its names are English

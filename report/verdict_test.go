@@ -17,7 +17,9 @@ func TestFirstLine(t *testing.T) {
 	for want, edit := range map[string]func(*results.Run){
 		"PASS  Passed for sends only": func(r *results.Run) { r.Verdict.SendsOnly = true },
 		"INCONCLUSIVE  Not proven: lost == 0. Lengthen the drain.": func(r *results.Run) {
-			r.Thresholds[1] = results.Threshold{Expression: "lost == 0", Actual: "not known", Open: true, Advice: i18n.Plain("lengthen the drain")}
+			r.Thresholds[1] = results.Threshold{
+				Expression: "lost == 0", Actual: "not known", Open: true, Advice: i18n.Plain("lengthen the drain"),
+			}
 		},
 		"FAIL  rush.send.p99 <= 50ms failed (the target's fault). lost == 0 failed (the client's fault).": func(r *results.Run) {
 			r.Thresholds[0].Passed = false

@@ -57,10 +57,14 @@ func writeLongRun(t testing.TB, seconds, messages, brokers int) (dir string) {
 			err = errors.Join(err, w.Interval(log, reporttest.Epoch, reporttest.Epoch.Add(time.Second), h))
 		}
 	}
-	op := results.OpPoint{Planned: int64(messages), Count: int64(messages), Bytes: int64(messages) << 10}.WithSummary(results.LatencyOf(h))
+	op := results.OpPoint{Planned: int64(messages), Count: int64(messages),
+		Bytes: int64(messages) << 10}.WithSummary(results.LatencyOf(h))
 	for i := range seconds {
-		p := results.Point{EndMillis: int64(i+1) * 1000, SpanMillis: 1000, Phase: "soak", Ops: map[string]results.OpPoint{"send": op, "receive": op},
-			Lag: map[string]int64{"g": int64(i % 7)}, Nodes: map[string]results.NodePoint{}, Ledger: map[string]int64{"sent": 1, "acked": 1, "received": 1}}
+		p := results.Point{EndMillis: int64(i+1) * 1000, SpanMillis: 1000, Phase: "soak",
+			Ops: map[string]results.OpPoint{"send": op, "receive": op},
+			Lag: map[string]int64{"g": int64(i % 7)}, Nodes: map[string]results.NodePoint{}, Ledger: map[string]int64{
+				"sent": 1, "acked": 1, "received": 1,
+			}}
 		for b := range brokers {
 			part := op
 			name := fmt.Sprint("broker-", b)
@@ -108,12 +112,14 @@ func TestViewOfGrowingRun(t *testing.T) {
 	rec := follow(t, dir)
 	all, viewer := rec.Points, new(Viewer)
 	content := func(v View) string {
-		return fmt.Sprint(v.To, v.Problems, v.Percentiles, chartOf(t, v, "latency").Series, chartOf(t, v, "rate").Series, chartOf(t, v, "heatmap-send").Shades)
+		return fmt.Sprint(v.To, v.Problems, v.Percentiles, chartOf(t, v, "latency").Series, chartOf(t, v, "rate").Series,
+			chartOf(t, v, "heatmap-send").Shades)
 	}
 	for _, n := range []int{1, 2, 2, 180, 181, 182, 183, 199} { // columns become wider at 181
 		rec.Points = all[:n]
 		v := viewer.View(rec, ViewOptions{})
-		if got := v.Percentiles.Rows[0].Cells[1].Value; got != float64(150*n) || content(v) != content(new(Viewer).View(rec, ViewOptions{})) {
+		if got := v.Percentiles.Rows[0].Cells[1].Value; got != float64(150*n) ||
+			content(v) != content(new(Viewer).View(rec, ViewOptions{})) {
 			t.Errorf("after %d intervals there are %v samples, or other charts than in a new view", n, got)
 		}
 	}
@@ -135,7 +141,9 @@ func TestZoomRecomputesPercentiles(t *testing.T) {
 	t.Parallel()
 	rec := runs()["stalled"].Open(t, "stalled")
 	viewer := new(Viewer)
-	for _, c := range []struct{ from, to, wantFrom, wantTo float64 }{{2.5, 9.5, 2, 10}, {24, 26, 24, 26}, {24, 28, 24, 28}, {0, 2, 0, 2}} {
+	for _, c := range []struct{ from, to, wantFrom, wantTo float64 }{
+		{2.5, 9.5, 2, 10}, {24, 26, 24, 26}, {24, 28, 24, 28}, {0, 2, 0, 2},
+	} {
 		want := results.NewHistogram()
 		err := rec.Intervals(results.LogReceive, func(i results.Interval) error {
 			if at := i.Offset.Seconds(); at >= c.wantFrom && at < c.wantTo {
@@ -198,7 +206,9 @@ func TestOutagesAreBands(t *testing.T) {
 	o.Millis = 4500
 	o.Open = false
 	rec.Points[6].Events = []results.LiveEvent{o.EndEvent()}
-	for _, want := range []string{"producer outage 4.50 s [{kill broker-0 2} {recovered 6.5}]", "producer outage ≥ 3 s [{kill broker-0 2}]"} {
+	for _, want := range []string{
+		"producer outage 4.50 s [{kill broker-0 2} {recovered 6.5}]", "producer outage ≥ 3 s [{kill broker-0 2}]",
+	} {
 		rec.Run.Outages = results.OutagesOf(rec.Points)
 		if c := chartOf(t, new(Viewer).View(rec, ViewOptions{}), "rate"); fmt.Sprint(c.Shades[0].Label, " ", c.Markers) != want {
 			t.Errorf("in progress: %v %v, want %s", c.Shades, c.Markers, want)
@@ -228,7 +238,8 @@ func TestBrokersAndDistributions(t *testing.T) {
 		for _, p := range chartOf(t, v, "histogram").Series[0].Points {
 			sum += p.Y
 		}
-		if common := chartOf(t, v, "heatmap-send").Shades[3]; math.Abs(sum-1) > 1e-9 || common.Boxes[0].Low < 400 || common.Boxes[len(common.Boxes)-1].High > 5000 {
+		if common := chartOf(t, v, "heatmap-send").Shades[3]; math.Abs(sum-1) > 1e-9 || common.Boxes[0].Low < 400 ||
+			common.Boxes[len(common.Boxes)-1].High > 5000 {
 			t.Errorf("the histogram adds up to %v, and the common latencies are %v", sum, common.Boxes)
 		}
 	}

@@ -88,7 +88,13 @@ func archiveFile(t *tar.Writer, from, name string) error {
 		body = bytes.NewReader(text)
 		size = int64(len(text))
 	}
-	if err := t.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size, Mode: 0o644, ModTime: info.ModTime()}); err != nil {
+	if err := t.WriteHeader(&tar.Header{
+		Typeflag: tar.TypeReg,
+		Name:     name,
+		Size:     size,
+		Mode:     0o644,
+		ModTime:  info.ModTime(),
+	}); err != nil {
 		return err
 	}
 	_, err = io.CopyN(t, body, size) // a log may have grown meanwhile

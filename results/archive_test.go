@@ -40,7 +40,8 @@ func TestArchive(t *testing.T) {
 	}
 	if err := errors.Join(os.Mkdir(filepath.Join(dir, "nodes"), 0o755), os.WriteFile(filepath.Join(dir, ".lock"), nil, 0o600),
 		os.WriteFile(filepath.Join(dir, "nodes", "a.conf"), []byte("secretKey=hush\nlistenPort=1\n"), 0o600),
-		os.WriteFile(filepath.Join(dir, "nodes", "proxy.json"), []byte(`{"innerClientAuthenticationCredentials": "{\"secretKey\":\"hush\"}", "proxyMode": "LOCAL"}`), 0o600),
+		os.WriteFile(filepath.Join(dir, "nodes", "proxy.json"),
+			[]byte(`{"innerClientAuthenticationCredentials": "{\"secretKey\":\"hush\"}", "proxyMode": "LOCAL"}`), 0o600),
 		os.Symlink("/etc/passwd", filepath.Join(dir, "link"))); err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +57,8 @@ func TestArchive(t *testing.T) {
 		t.Errorf("a full disk is told as %v", err)
 	}
 	linked := t.TempDir()
-	if err := errors.Join(os.Symlink(filepath.Join(dir, RunFile), filepath.Join(linked, RunFile)), Archive(io.Discard, linked)); err == nil || !strings.Contains(err.Error(), "is a symbolic link") {
+	if err := errors.Join(os.Symlink(filepath.Join(dir, RunFile), filepath.Join(linked, RunFile)),
+		Archive(io.Discard, linked)); err == nil || !strings.Contains(err.Error(), "is a symbolic link") {
 		t.Errorf("a run whose %s would be left out: %v", RunFile, err)
 	}
 	var packed bytes.Buffer
@@ -72,13 +74,15 @@ func TestArchive(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(want.Run, got.Run) + cmp.Diff(want.Points, got.Points) + cmp.Diff(want.Logs(), got.Logs()); diff != "" || got.Archive != file {
+	if diff := cmp.Diff(want.Run, got.Run) + cmp.Diff(want.Points, got.Points) + cmp.Diff(want.Logs(), got.Logs()); diff != "" ||
+		got.Archive != file {
 		t.Errorf("%s: %s", got.Archive, diff)
 	}
 	if a, b := LatencyOf(want.Histogram(LogSend, nil)), LatencyOf(got.Histogram(LogSend, nil)); !cmp.Equal(a, b) || a.Count == 0 {
 		t.Errorf("the log has %+v, had %+v", b, a)
 	}
-	if conf, err := os.ReadFile(filepath.Join(got.Dir, "nodes", "proxy.json")); bytes.Contains(conf, []byte("hush")) || !bytes.Contains(conf, []byte("LOCAL")) {
+	if conf, err := os.ReadFile(filepath.Join(got.Dir, "nodes", "proxy.json")); bytes.Contains(conf, []byte("hush")) ||
+		!bytes.Contains(conf, []byte("LOCAL")) {
 		t.Errorf("a proxy's settings in the archive: %q %v", conf, err)
 	}
 	if _, err := exec.LookPath("zstd"); err != nil {
@@ -133,17 +137,19 @@ func TestBadArchives(t *testing.T) {
 		body []byte
 		want string
 	}{
-		"empty":             {nil, "it holds 0 files run.json"},
-		"text":              {[]byte("{\"schema\":1, \"and\": \"more\"}"), "not compressed with Zstandard"},
-		"torn":              {whole[:len(whole)-9], "damaged or truncated"},
-		"without checksum":  {padded[:len(padded)-1], "copy it again"},
-		"deep":              {archiveOf(t, file(strings.Repeat("a/", 500)+"run.json")), "levels of directories"},
-		"not a tar":         {compressed(t, bytes.Repeat([]byte("no tar "), 500)), "damaged or truncated"},
-		"parent":            {archiveOf(t, file("../run.json")), "points outside its directory"},
-		"parent, hidden":    {archiveOf(t, file("a/../../run.json")), "points outside its directory"},
-		"absolute":          {archiveOf(t, file("/tmp/run.json")), "points outside its directory"},
-		"link":              {archiveOf(t, &tar.Header{Typeflag: tar.TypeSymlink, Name: "a", Linkname: "/"}, file("a/run.json")), "neither a file nor a directory"},
-		"hard link":         {archiveOf(t, &tar.Header{Typeflag: tar.TypeLink, Name: "a", Linkname: "/etc/passwd"}), "neither a file nor a directory"},
+		"empty":            {nil, "it holds 0 files run.json"},
+		"text":             {[]byte("{\"schema\":1, \"and\": \"more\"}"), "not compressed with Zstandard"},
+		"torn":             {whole[:len(whole)-9], "damaged or truncated"},
+		"without checksum": {padded[:len(padded)-1], "copy it again"},
+		"deep":             {archiveOf(t, file(strings.Repeat("a/", 500)+"run.json")), "levels of directories"},
+		"not a tar":        {compressed(t, bytes.Repeat([]byte("no tar "), 500)), "damaged or truncated"},
+		"parent":           {archiveOf(t, file("../run.json")), "points outside its directory"},
+		"parent, hidden":   {archiveOf(t, file("a/../../run.json")), "points outside its directory"},
+		"absolute":         {archiveOf(t, file("/tmp/run.json")), "points outside its directory"},
+		"link": {archiveOf(t, &tar.Header{Typeflag: tar.TypeSymlink, Name: "a", Linkname: "/"}, file("a/run.json")),
+			"neither a file nor a directory"},
+		"hard link": {archiveOf(t, &tar.Header{Typeflag: tar.TypeLink, Name: "a", Linkname: "/etc/passwd"}),
+			"neither a file nor a directory"},
 		"device":            {archiveOf(t, &tar.Header{Typeflag: tar.TypeChar, Name: "a"}), "neither a file nor a directory"},
 		"twice":             {archiveOf(t, file("run.json"), file("run.json")), "twice"},
 		"two runs":          {archiveOf(t, file("a/run.json"), file("b/run.json")), "it holds 2 files run.json"},

@@ -100,7 +100,11 @@ func NewBaseline(recs []*Record, named ...string) *Baseline {
 	}
 	b := BaselineOf(&recs[0].Run)
 	for i, r := range recs {
-		b.Runs = append(b.Runs, BaselineRun{ID: r.Run.ID, Started: r.Run.Started.UTC().Truncate(time.Second), Commit: r.Run.Tool.Commit})
+		b.Runs = append(b.Runs, BaselineRun{
+			ID:      r.Run.ID,
+			Started: r.Run.Started.UTC().Truncate(time.Second),
+			Commit:  r.Run.Tool.Commit,
+		})
 		r.AddPercentiles(named...)
 		for _, m := range r.Metrics() {
 			wanted := (isGated(m) && r.Run.isInformative(m)) || slices.Contains(named, m.Name)
@@ -150,10 +154,17 @@ func BaselineOf(run *Run) *Baseline {
 	b := &Baseline{
 		Schema:   BaselineSchema,
 		Workload: run.Workload.identity(),
-		Target:   BaselineTarget{Profile: run.Profile.Name, Driver: run.Driver, Settings: run.targetSettings(), InForce: run.EffectiveSettings()},
+		Target: BaselineTarget{
+			Profile:  run.Profile.Name,
+			Driver:   run.Driver,
+			Settings: run.targetSettings(),
+			InForce:  run.EffectiveSettings(),
+		},
 		Machine: BaselineMachine{run.Environment.CPU, run.Environment.Cores,
 			int(math.Round(float64(run.Environment.MemoryBytes) / (1 << 30))), run.Environment.CPULimit},
-		System: map[string]string{"kernel": run.Environment.Kernel, "filesystem": run.Environment.Filesystem, "governor": run.Environment.Governor},
+		System: map[string]string{
+			"kernel": run.Environment.Kernel, "filesystem": run.Environment.Filesystem, "governor": run.Environment.Governor,
+		},
 	}
 	if n := run.GeneratorCount(); n > 1 {
 		b.System["generators"] = strconv.Itoa(n)

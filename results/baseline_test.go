@@ -18,10 +18,13 @@ func TestBaselineRoundTrip(t *testing.T) {
 	us := func(v int64) *int64 { return &v }
 	run := func(p99 *int64) *Record {
 		return &Record{Run: Run{
-			ID: "r", Driver: "wire", Workload: Workload{Name: "w", SHA256: "ab", Seed: 3, Set: []string{"broker.b=1", "x=y", "replicas=3", "broker.a=2", "java.heap=1g"},
+			ID: "r", Driver: "wire", Workload: Workload{Name: "w", SHA256: "ab", Seed: 3,
+				Set:        []string{"broker.b=1", "x=y", "replicas=3", "broker.a=2", "java.heap=1g"},
 				TargetKeys: []string{"replicas", "java.heap"}},
 			Profile: Profile{Settings: map[string]string{
-				"enableControllerMode": "true", "flushDiskType": "SYNC_FLUSH", "b-1.brokerId": "2", "b-1.brokerRole": "SLAVE", "b-1.brokerName": "b", "brokerClusterName": "c", "java.machine": "21", "java.rocketmq": "5.3.3", "java.warmUp": "yes", "java.options": "-ea", "b-1.storePathRootDir": "/tmp/1",
+				"enableControllerMode": "true", "flushDiskType": "SYNC_FLUSH", "b-1.brokerId": "2", "b-1.brokerRole": "SLAVE",
+				"b-1.brokerName": "b", "brokerClusterName": "c", "java.machine": "21", "java.rocketmq": "5.3.3",
+				"java.warmUp": "yes", "java.options": "-ea", "b-1.storePathRootDir": "/tmp/1",
 			}},
 			Phases: []Phase{
 				{Name: "a.b", Operations: []Operation{
@@ -62,7 +65,8 @@ func TestBaselineRoundTrip(t *testing.T) {
 	if d := cmp.Diff([]string{"a=2", "b=1", "java.heap=1g", "replicas=3"}, back.Target.Settings); d != "" {
 		t.Error(d)
 	}
-	if d := cmp.Diff(map[string]string{"enableControllerMode": "true", "flushDiskType": "SYNC_FLUSH", "java.options": "-ea"}, back.Target.InForce); d != "" {
+	if d := cmp.Diff(map[string]string{"enableControllerMode": "true", "flushDiskType": "SYNC_FLUSH", "java.options": "-ea"},
+		back.Target.InForce); d != "" {
 		t.Error(d)
 	}
 	if !strings.Contains(string(body), `"values":[1234600,1234600]}`) {

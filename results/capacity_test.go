@@ -14,8 +14,9 @@ func TestCapacityRoundTrip(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	p99 := int64(1200)
-	want := &Capacity{Schema: CapacitySchema, Phase: "rush", Thresholds: []string{"lost == 0"}, Result: CapacityResult{End: "found", Rate: 1234.5},
-		Steps: []CapacityStep{{Dir: "01", Rate: 1234.5, Length: 1, Outcome: "met", Latency: Latency{Count: 9, P99: &p99}}}}
+	want := &Capacity{Schema: CapacitySchema, Phase: "rush", Thresholds: []string{"lost == 0"},
+		Result: CapacityResult{End: "found", Rate: 1234.5},
+		Steps:  []CapacityStep{{Dir: "01", Rate: 1234.5, Length: 1, Outcome: "met", Latency: Latency{Count: 9, P99: &p99}}}}
 	if err := want.Save(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +33,8 @@ func TestDamagedCapacity(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"": "unexpected end", `{"schema":"rmqbench.capacity/v2","steps":[`: "unexpected end",
-		`{"schema":"rmqbench.capacity/v9"}`: `"rmqbench.capacity/v9"`, `{"schema":"rmqbench.capacity/v2","steps":7}`: "steps", "[]": "array",
+		`{"schema":"rmqbench.capacity/v9"}`: `"rmqbench.capacity/v9"`, `{"schema":"rmqbench.capacity/v2","steps":7}`: "steps",
+		"[]": "array",
 	} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, CapacityFile), []byte(text), 0o600); err != nil {

@@ -56,7 +56,8 @@ func (b *balance) checkLedger(l *Ledger) {
 	}
 	for _, name := range sortedKeys(new(GroupLedger).counts()) {
 		if sums[name] != totals[name] {
-			b.report(i18n.Coded("imbalance.ledgerGroups", "%s is %d in the ledger, but %d over its groups", name, totals[name], sums[name]))
+			b.report(i18n.Coded("imbalance.ledgerGroups", "%s is %d in the ledger, but %d over its groups", name, totals[name],
+				sums[name]))
 		}
 	}
 }
@@ -80,7 +81,8 @@ func (b *balance) checkPhasesAgainstLedger(r *Run) {
 	l := &r.Ledger
 	checkReceived := func(name string, inLedger, inPhases int64) {
 		if inLedger != inPhases {
-			b.report(i18n.Coded("imbalance.received", "%s is %d in the ledger, but the phases have %d first deliveries", name, inLedger, inPhases))
+			b.report(i18n.Coded("imbalance.received", "%s is %d in the ledger, but the phases have %d first deliveries", name,
+				inLedger, inPhases))
 		}
 	}
 	checkReceived("received", l.Received, received[""])
@@ -89,10 +91,13 @@ func (b *balance) checkPhasesAgainstLedger(r *Run) {
 			checkReceived(g.Name+".received", g.Received, received[g.Name])
 		}
 	}
-	want := map[string]int64{"acked+rolledBack": l.Acked + l.RolledBack, string(OutcomeFailed): l.Failed, string(OutcomeUnknown): l.Unknown}
+	want := map[string]int64{
+		"acked+rolledBack": l.Acked + l.RolledBack, string(OutcomeFailed): l.Failed, string(OutcomeUnknown): l.Unknown,
+	}
 	for _, name := range sortedKeys(want) {
 		if b.complete && want[name] != outcomes[name] {
-			b.report(i18n.Coded("imbalance.outcomes", "%s is %d in the ledger, but the phases have %d such sends", name, want[name], outcomes[name]))
+			b.report(i18n.Coded("imbalance.outcomes", "%s is %d in the ledger, but the phases have %d such sends", name,
+				want[name], outcomes[name]))
 		}
 	}
 }
@@ -135,10 +140,12 @@ func (b *balance) checkParts(p *Phase, total *Operation) {
 	}
 	for _, name := range sortedKeys(want) {
 		if len(groups) > 0 && groups[name] != want[name] {
-			b.report(i18n.Coded("imbalance.groups", "%s is %d, but %d over the groups", total.countName(p, name), want[name], groups[name]))
+			b.report(i18n.Coded("imbalance.groups", "%s is %d, but %d over the groups", total.countName(p, name), want[name],
+				groups[name]))
 		}
 		if name != "planned" && brokers[name] != want[name] { // nothing is planned for a particular broker
-			b.report(i18n.Coded("imbalance.brokers", "%s is %d, but %d over the brokers", total.countName(p, name), want[name], brokers[name]))
+			b.report(i18n.Coded("imbalance.brokers", "%s is %d, but %d over the brokers", total.countName(p, name), want[name],
+				brokers[name]))
 		}
 	}
 }

@@ -22,7 +22,8 @@ func balancedRun() *Run {
 			Brokers:    []Operation{part(send, "", "b"), part(receive, "", "b"), part(delivery, "", "b")},
 		}},
 		Ledger: Ledger{Sent: 9, Acked: 6, RolledBack: 1, Failed: 1, Unknown: 1, Received: 5, Lost: 1, Left: 1, Groups: []GroupLedger{
-			{Name: "g", Expected: 6, Unacknowledged: 1, Unretried: 1, Received: 5, Lost: 1, Left: 1, Skipped: 1}, {Name: "h", Expected: -1},
+			{Name: "g", Expected: 6, Unacknowledged: 1, Unretried: 1, Received: 5, Lost: 1, Left: 1, Skipped: 1}, {Name: "h",
+				Expected: -1},
 		}},
 	}
 }

@@ -89,7 +89,8 @@ func (d *Decoder) Add(encoded []byte, sums ...*Counts) (err error) {
 		_, err = d.raw.ReadFrom(io.LimitReader(d.zip, maxLogLine))
 	}
 	raw := d.raw.Bytes()
-	if err != nil || len(raw) < 40 || binary.BigEndian.Uint32(raw[12:]) != digits || binary.BigEndian.Uint64(raw[16:]) != lowestMicros {
+	if err != nil || len(raw) < 40 || binary.BigEndian.Uint32(raw[12:]) != digits ||
+		binary.BigEndian.Uint64(raw[16:]) != lowestMicros {
 		return errHistogram
 	}
 	for i, rest := int64(0), raw[40:]; len(rest) > 0; i++ {

@@ -30,7 +30,8 @@ func TestDecoderAgreesWithLibrary(t *testing.T) {
 		}
 		got, total := counts.Percentiles(qs)
 		for i, q := range qs {
-			if enough := total >= MinSamples(q); (enough && got[i] != float64(ValueAtPercentile(h, q))) || (!enough && !math.IsNaN(got[i])) {
+			if enough := total >= MinSamples(q); (enough && got[i] != float64(ValueAtPercentile(h, q))) ||
+				(!enough && !math.IsNaN(got[i])) {
 				t.Errorf("p%v of %d samples: %v, want %v", q, n, got[i], ValueAtPercentile(h, q))
 			}
 		}

@@ -89,7 +89,8 @@ func TestEncodingIsThatOfTheLibrary(t *testing.T) {
 	t.Parallel()
 	var e encoder
 	for name, h := range map[string]*hdrhistogram.Histogram{
-		"empty": NewHistogram(), "one": histogram(t, "", 1), "zero": histogram(t, "", 0), "apart": histogram(t, "", 1, 3, 3, 3, 1_000_000, 3_600_000_000),
+		"empty": NewHistogram(), "one": histogram(t, "", 1), "zero": histogram(t, "", 0), "apart": histogram(t, "", 1, 3, 3,
+			3, 1_000_000, 3_600_000_000),
 		"other geometry": hdrhistogram.New(10, 1_000_000, 2),
 	} {
 		want, err := h.Encode(hdrhistogram.V2CompressedEncodingCookieBase)

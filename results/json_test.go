@@ -60,8 +60,10 @@ func TestOpenOlderRuns(t *testing.T) {
 			t.Fatal(err)
 		}
 		l := r.Run.Ledger
-		if len(r.Problems) > 0 || l.Sent != want.sent || l.Received != want.received || len(r.Run.Phases) != want.phases || len(r.Run.Nodes) != want.nodes {
-			t.Errorf("%s: problems %v, sent %d, received %d, %d phases, %d nodes", name, r.Problems, l.Sent, l.Received, len(r.Run.Phases), len(r.Run.Nodes))
+		if len(r.Problems) > 0 || l.Sent != want.sent || l.Received != want.received || len(r.Run.Phases) != want.phases ||
+			len(r.Run.Nodes) != want.nodes {
+			t.Errorf("%s: problems %v, sent %d, received %d, %d phases, %d nodes", name, r.Problems, l.Sent, l.Received,
+				len(r.Run.Phases), len(r.Run.Nodes))
 		}
 		if r.Recovered {
 			t.Errorf("%s: recovered %v", name, r.Recovered)
@@ -94,13 +96,15 @@ func TestOpenOlderRuns(t *testing.T) {
 func TestDecodeNewerRun(t *testing.T) {
 	t.Parallel()
 	for body, want := range map[string]string{
-		`{"schema":"rmqbench.run/v3","tool":{"version":"v1.9.0","commit":"abc"},"phases":"other"}`: "its schema is rmqbench.run/v3, and this one knows up to rmqbench.run/v2; read it with rmqbench v1.9.0 abc or a later one",
+		`{"schema":"rmqbench.run/v3","tool":{"version":"v1.9.0","commit":"abc"},"phases":"other"}`: "its schema is " +
+			"rmqbench.run/v3, and this one knows up to rmqbench.run/v2; read it with rmqbench v1.9.0 abc or a later one",
 		`{"schema":"rmqbench.run/v3"}`: "read it with rmqbench of the version that made it or a later one",
 		`{"schema":"rmqbench.run/v1`:   "it is damaged or truncated",
 		`{"schema":"rmqbench.run/vx"}`: `its schema is "rmqbench.run/vx"`,
 	} {
 		var run Run
-		if err := Decode([]byte(body), &run); !errors.Is(err, ErrSchema) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
+		if err := Decode([]byte(body), &run); !errors.Is(err, ErrSchema) || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: %v", body, err)
 		}
 	}
@@ -110,7 +114,11 @@ func TestDecodeNewerRun(t *testing.T) {
 func TestThroughputInBaselines(t *testing.T) {
 	t.Parallel()
 	phase := func(name string, from, planned int64) Phase {
-		p := Phase{Name: name, StartMillis: from, EndMillis: from + 1000, Operations: []Operation{{Name: OpSend, Planned: planned, Count: planned, Completed: 400}}}
+		p := Phase{
+			Name: name, StartMillis: from, EndMillis: from + 1000, Operations: []Operation{
+				{Name: OpSend, Planned: planned, Count: planned, Completed: 400},
+			},
+		}
 		p.SetRates()
 		return p
 	}

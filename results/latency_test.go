@@ -67,7 +67,8 @@ func TestAnyPercentile(t *testing.T) {
 func TestUnmeasuredIsNull(t *testing.T) {
 	t.Parallel()
 	text, err := json.Marshal(OpPoint{Planned: 31, Count: 30, P50: 5, P95: 8, P99: 9, Max: 9, Mean: 6})
-	if want := `{"planned":31,"count":30,"errors":0,"p50":5,"p95":8,"p99":null,"p999":null,"max":9,"mean":6,"bytes":null}`; err != nil || string(text) != want {
+	if want := `{"planned":31,"count":30,"errors":0,"p50":5,"p95":8,"p99":null,"p999":null,"max":9,"mean":6,"bytes":null}`; err !=
+		nil || string(text) != want {
 		t.Errorf("%s, %v", text, err)
 	}
 }

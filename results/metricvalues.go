@@ -45,13 +45,16 @@ func (p *Phase) Metric(name string) (v float64, ok bool) {
 }
 
 func ofLatency(of func(*Operation) *Latency) accessor {
-	return accessor{OfOperation, func(s source) (float64, bool) { return of(s.op).Value(strings.TrimPrefix(s.name, ServiceTimePrefix)) }}
+	return accessor{OfOperation, func(s source) (float64, bool) {
+		return of(s.op).Value(strings.TrimPrefix(s.name, ServiceTimePrefix))
+	}}
 }
 
 // ofLedger reads nothing from a recovered run, whose ledger is out of date.
 var ofLedger = accessor{OfLedger, func(s source) (float64, bool) {
 	n, ok := s.Run.Ledger.Value(s.group, s.name)
-	return float64(n), ok && !s.Recovered && (s.Run.Ledger.Sent > 0 || s.Run.Ledger.ConsumesOnly) && s.Run.Coverage(s.group, s.name) == Checked
+	return float64(n), ok && !s.Recovered && (s.Run.Ledger.Sent > 0 || s.Run.Ledger.ConsumesOnly) &&
+		s.Run.Coverage(s.group, s.name) == Checked
 }}
 
 // ofFaults reads the median of a gap over the faults with one action.

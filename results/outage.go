@@ -44,7 +44,8 @@ type OutageTotals struct {
 // Plus returns the combined totals of t and o.
 func (t OutageTotals) Plus(o OutageTotals) OutageTotals {
 	return OutageTotals{
-		t.Count + o.Count, max(t.MaxMillis, o.MaxMillis), t.TotalMillis + o.TotalMillis, t.Open || o.Open, max(t.LimitMillis, o.LimitMillis),
+		t.Count + o.Count, max(t.MaxMillis, o.MaxMillis), t.TotalMillis + o.TotalMillis, t.Open ||
+			o.Open, max(t.LimitMillis, o.LimitMillis),
 	}
 }
 
@@ -87,7 +88,8 @@ func (o Outage) EndEvent() LiveEvent {
 		Subject:  o.Clients,
 		Outage:   o.Millis,
 		Detail:   &o,
-		Message:  i18n.Coded("outage.ended", "%s are served again by %s after an outage of %s", i18n.Term(o.Clients), o.BrokerName(), o.Length()),
+		Message: i18n.Coded("outage.ended", "%s are served again by %s after an outage of %s", i18n.Term(o.Clients),
+			o.BrokerName(), o.Length()),
 	}
 }
 

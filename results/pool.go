@@ -100,7 +100,8 @@ func poolDiff(a, b *Run) i18n.Message {
 		return i18n.Sprintf("their workload")
 	case a.Profile.Name != b.Profile.Name || a.Driver != b.Driver:
 		return i18n.Sprintf("their target or driver")
-	case !slices.Equal(a.targetSettings(), b.targetSettings()) || len(diffSettings(a.EffectiveSettings(), b.EffectiveSettings())) > 0:
+	case !slices.Equal(a.targetSettings(), b.targetSettings()) ||
+		len(diffSettings(a.EffectiveSettings(), b.EffectiveSettings())) > 0:
 		return i18n.Sprintf("the settings of their target")
 	case BaselineOf(a).Machine != BaselineOf(b).Machine:
 		return i18n.Sprintf("their machine")

@@ -11,13 +11,18 @@ import (
 // Responses during a phase may belong to the previous one.
 func TestSamplesOfASilentPhase(t *testing.T) {
 	t.Parallel()
-	run := &Run{Started: t0, Finished: t0.Add(2 * time.Second), Phases: []Phase{{Name: "calm", EndMillis: 1000}, {Name: "rush", StartMillis: 1000, EndMillis: 2000}}}
+	run := &Run{
+		Started: t0, Finished: t0.Add(2 * time.Second), Phases: []Phase{
+			{Name: "calm", EndMillis: 1000}, {Name: "rush", StartMillis: 1000, EndMillis: 2000},
+		},
+	}
 	w, err := Create(t.TempDir(), run)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(w.Interval(LogSend, second(1), second(2), histogram(t, "rush", 900)),
-		w.Interval(LogPhases, second(0), second(1), histogram(t, PhaseTag(LogSend, "", "calm"), 900)), w.Save(run), w.Close()); err != nil {
+		w.Interval(LogPhases, second(0), second(1), histogram(t, PhaseTag(LogSend, "", "calm"), 900)), w.Save(run),
+		w.Close()); err != nil {
 		t.Fatal(err)
 	}
 	r, err := Open(w.dir)
@@ -70,7 +75,8 @@ func TestPool(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := all.Run.Phases[0].Operations[0]
-	if o.Count != 10_000 || o.Rate != 2500 || *o.Latency.P90 != 1000 || *o.Latency.P99 != 1000 || *o.Latency.P999 < 1_999_000 || o.Latency.Count != 10_000 {
+	if o.Count != 10_000 || o.Rate != 2500 || *o.Latency.P90 != 1000 || *o.Latency.P99 != 1000 ||
+		*o.Latency.P999 < 1_999_000 || o.Latency.Count != 10_000 {
 		t.Errorf("%+v, p90 %d, p99 %d, p99.9 %d", o, *o.Latency.P90, *o.Latency.P99, *o.Latency.P999)
 	}
 	if !all.Run.Finished.Equal(slow.Run.Finished) {
@@ -108,7 +114,11 @@ func TestPoolWithoutLoss(t *testing.T) {
 	t.Parallel()
 	var recs []*Record
 	for _, id := range []string{"1", "2"} {
-		recs = append(recs, &Record{Dir: t.TempDir(), Run: Run{ID: id, Ledger: Ledger{Sent: 9, Acked: 9, Received: 9, Groups: []GroupLedger{{Name: "g", Expected: -1}}}}})
+		recs = append(recs, &Record{
+			Dir: t.TempDir(), Run: Run{
+				ID: id, Ledger: Ledger{Sent: 9, Acked: 9, Received: 9, Groups: []GroupLedger{{Name: "g", Expected: -1}}},
+			},
+		})
 	}
 	all, err := Pool(recs)
 	if err != nil {
@@ -171,7 +181,11 @@ func TestPoolKeepsFailuresOfLaterRuns(t *testing.T) {
 // Runs cannot be pooled if one of them lacks its histograms.
 func TestPoolWithoutHistograms(t *testing.T) {
 	t.Parallel()
-	bare := &Record{Dir: t.TempDir(), Run: Run{Phases: []Phase{{Name: "rush", Operations: []Operation{{Name: OpSend, Count: 9, Latency: Latency{Count: 9}}}}}}}
+	bare := &Record{
+		Dir: t.TempDir(), Run: Run{
+			Phases: []Phase{{Name: "rush", Operations: []Operation{{Name: OpSend, Count: 9, Latency: Latency{Count: 9}}}}},
+		},
+	}
 	if _, err := Pool([]*Record{bare}); !errors.Is(err, ErrNoPool) {
 		t.Errorf("a run that has only its summary: %v", err)
 	}

@@ -64,9 +64,11 @@ func checkRecovered(t *testing.T, r *Record) {
 		}
 	}
 	want := []string{
-		"calm 0-2000 send planned 402 count 400 errors map[failed (kind not known):2] rate 200 latency 400/1000 service 900 error latency 5003",
+		"calm 0-2000 send planned 402 count 400 errors map[failed (kind not known):2] rate 200 latency 400/1000 service 900 " +
+			"error latency 5003",
 		"calm 0-2000 receive planned 400 count 380 errors map[] rate 190 latency 380/2000 service 0 error latency 0",
-		"rush 2000-3000 send planned 201 count 200 errors map[failed (kind not known):1] rate 200 latency 200/1000 service 900 error latency 5003",
+		"rush 2000-3000 send planned 201 count 200 errors map[failed (kind not known):1] rate 200 latency 200/1000 service " +
+			"900 error latency 5003",
 		"rush 2000-3000 receive planned 200 count 190 errors map[] rate 190 latency 190/2000 service 0 error latency 0",
 	}
 	if d := cmp.Diff(want, got); d != "" {
@@ -139,7 +141,8 @@ func killedWriter(dir string) {
 func TestOpenTornFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	w, err := Create(dir, &Run{Started: t0, Phases: []Phase{{Name: "calm", Warmup: true}, {Name: "rush", Closed: true}, {Name: "never begun"}}})
+	w, err := Create(dir,
+		&Run{Started: t0, Phases: []Phase{{Name: "calm", Warmup: true}, {Name: "rush", Closed: true}, {Name: "never begun"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -220,7 +223,9 @@ func TestOpenErrors(t *testing.T) {
 	if _, err := Open(dir); !errors.Is(err, ErrSchema) {
 		t.Errorf("other schema: %v", err)
 	}
-	body, err := Encode(&Run{Started: t0, Finished: t0, Phases: []Phase{{Operations: []Operation{{Name: OpSend, Latency: Latency{Count: 1}}}}}})
+	body, err := Encode(&Run{
+		Started: t0, Finished: t0, Phases: []Phase{{Operations: []Operation{{Name: OpSend, Latency: Latency{Count: 1}}}}},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

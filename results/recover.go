@@ -45,7 +45,8 @@ func (r *Record) setPhases(sums []Phase) {
 			r.Run.Phases[i] = p
 		}
 	}
-	r.Run.Phases = slices.DeleteFunc(r.Run.Phases, func(p Phase) bool { return len(p.Operations) == 0 && p.EndMillis == 0 }) // never begun
+	// never begun
+	r.Run.Phases = slices.DeleteFunc(r.Run.Phases, func(p Phase) bool { return len(p.Operations) == 0 && p.EndMillis == 0 })
 }
 
 // errStop ends a walk over a log.

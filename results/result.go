@@ -130,12 +130,15 @@ func (r *Run) ExplainSendErrors() []i18n.Message {
 	if i := slices.IndexFunc(r.Rejections, func(f Rejection) bool { return f.Name == kind }); i >= 0 {
 		reason = r.Rejections[i].reason()
 	} else if len(r.Rejections) > 0 { // the few responses that arrive in time often explain the timeouts
-		also = i18n.Coded("send.topRejection", "brokers rejected %s with %s", i18n.Count(r.Rejections[0].Count), r.Rejections[0].reason())
+		also = i18n.Coded("send.topRejection", "brokers rejected %s with %s", i18n.Count(r.Rejections[0].Count),
+			r.Rejections[0].reason())
 	} else if kind == "timeout" && r.Ledger.UnknownReceived > 0 {
-		also = i18n.Coded("send.storedLate", "the brokers stored %s messages without responding in time, and a longer producer `timeout` may show why",
+		also = i18n.Coded("send.storedLate",
+			"the brokers stored %s messages without responding in time, and a longer producer `timeout` may show why",
 			i18n.Count(r.Ledger.UnknownReceived))
 	}
-	top := i18n.Coded("send.topError", "the most frequent send error (%s of %s) was: %s", i18n.Count(counts[kind]), i18n.Count(total), reason)
+	top := i18n.Coded("send.topError", "the most frequent send error (%s of %s) was: %s", i18n.Count(counts[kind]),
+		i18n.Count(total), reason)
 	return []i18n.Message{top.And(also)}
 }
 

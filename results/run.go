@@ -275,9 +275,10 @@ const (
 // Operation summarizes one kind of work in a phase. A message belongs to the phase of its intended time, regardless of
 // when it completes. Only Completed, CompletedBytes and Rate depend on the time of completion.
 type Operation struct {
-	Name         string           `json:"name"`
-	Group        string           `json:"group"`           // producer or consumer group; empty: all together
-	Planned      int64            `json:"planned"`         // arrivals of the schedule; for receive: messages that were acknowledged or received
+	Name  string `json:"name"`
+	Group string `json:"group"` // producer or consumer group; empty: all together
+	// arrivals of the schedule; for receive: messages that were acknowledged or received
+	Planned      int64            `json:"planned"`
 	Count        int64            `json:"count"`           // how many of Planned succeeded, however late
 	Errors       map[string]int64 `json:"errors"`          // outcome → count, "FLUSH_DISK_TIMEOUT", "timeout", …
 	Rate         float64          `json:"rate"`            // throughput: Completed per second of the phase

@@ -103,8 +103,9 @@ func TestRunMatchesItsSchema(t *testing.T) {
 	broken.Nodes[0].CPUSeconds = math.Inf(1)
 	for name, run := range map[string]*Run{
 		"full": fullRun(), "empty": {ID: "x"}, "not finite": broken,
-		"phase without operations":                                   {ID: "x", Phases: []Phase{{Name: "p"}}},
-		"group of which only the broker knows what it is to receive": {ID: "x", Ledger: Ledger{Groups: []GroupLedger{{Name: "g", Expected: -1}}}},
+		"phase without operations": {ID: "x", Phases: []Phase{{Name: "p"}}},
+		"group of which only the broker knows what it is to receive": {ID: "x",
+			Ledger: Ledger{Groups: []GroupLedger{{Name: "g", Expected: -1}}}},
 	} {
 		body, err := Encode(run)
 		if err != nil {
@@ -173,7 +174,9 @@ func TestRunSurvivesEncoding(t *testing.T) {
 
 func TestDecodeRejectsOtherFiles(t *testing.T) {
 	t.Parallel()
-	for _, body := range []string{``, `[]`, `{}`, `{"schema":"rmqbench.run/v9"}`, `{"schema":"rmqbench.run/v1"}`, `{"schema":"rmqbench.run/v2","phases":3}`} {
+	for _, body := range []string{
+		``, `[]`, `{}`, `{"schema":"rmqbench.run/v9"}`, `{"schema":"rmqbench.run/v1"}`, `{"schema":"rmqbench.run/v2","phases":3}`,
+	} {
 		var run Run
 		if err := Decode([]byte(body), &run); !errors.Is(err, ErrSchema) || strings.Contains(err.Error(), "Go ") {
 			t.Errorf("%q: got %v", body, err)
@@ -267,7 +270,8 @@ func TestFailedRankLast(t *testing.T) {
 				missing = append(missing, name)
 			}
 		}
-		if got := strings.Join(values, " "); got != c.values || strings.Join(missing, " ") != c.missing || l.Count != c.count || l.Failed != c.failed {
+		if got := strings.Join(values, " "); got != c.values || strings.Join(missing, " ") != c.missing ||
+			l.Count != c.count || l.Failed != c.failed {
 			t.Errorf("%d succeeded, %d failed: %s and no %v, want %s and no %s", c.count, c.failed, got, missing, c.values, c.missing)
 		}
 	}
@@ -465,7 +469,8 @@ func TestProbeDisk(t *testing.T) {
 		"sys/fs/cgroup/cpu.max":                          file("max 100000"),
 	}
 	for path, want := range map[string]Disk{
-		"/x": {Device: "sda", Model: "Spinner 3000", Rotational: true, Scheduler: "mq-deadline", WriteCache: "write back", Mount: "rw,relatime,data=ordered"},
+		"/x": {Device: "sda", Model: "Spinner 3000", Rotational: true, Scheduler: "mq-deadline", WriteCache: "write back",
+			Mount: "rw,relatime,data=ordered"},
 		"/b": {Device: "nvme0n1", Scheduler: "none", Mount: "rw,noatime,compress=zstd:1"},
 		"/c": {Mount: "rw"},
 		"/n": {Mount: "rw,vers=3.0"},

@@ -1,7 +1,7 @@
 package results
 
-// Samples is the evidence for a Diagnosis that became available in one interval. docs/reference/diagnosis.md says how each part is
-// obtained. Times are in microseconds.
+// Samples is the evidence for a Diagnosis that became available in one interval. docs/reference/diagnosis.md says how
+// each part is obtained. Times are in microseconds.
 type Samples struct {
 	Nodes []NodeSample `json:"nodes,omitempty"`
 	// Topology is set in the first interval, and whenever it has changed.

@@ -83,7 +83,9 @@ func generateSchema(t *testing.T) *jsonschema.Schema {
 	s := r.Reflect(Run{})
 	for name, definition := range s.Definitions {
 		refineFields(definition, types[name])
-		definition.Required = slices.DeleteFunc(definition.Required, func(p string) bool { return slices.Contains(addedLater[name], p) })
+		definition.Required = slices.DeleteFunc(definition.Required, func(p string) bool {
+			return slices.Contains(addedLater[name], p)
+		})
 	}
 	addConstraints(s.Definitions)
 	s.ID = "urn:rmqbench:run:v2"

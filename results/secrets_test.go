@@ -20,9 +20,14 @@ func TestNoSecretIsWritten(t *testing.T) {
 			Text: "name: a\nbroker:\n  accessKey: hush,hush}hush\n  secretKey: \"hu\\\"sh\" # mine\n  flushDiskType: SYNC_FLUSH\n" +
 				"more: {password: hush, brokerRole: SLAVE}\ninitAuthenticationUser: '{\"username\":\"hush\"}'\n",
 		},
-		Profile: Profile{Settings: map[string]string{"broker-a.secretKey": "hush", "accessKey": "hush", "broker-a.heap": "2g", "tls.server.keyPassword": ""}},
+		Profile: Profile{
+			Settings: map[string]string{
+				"broker-a.secretKey": "hush", "accessKey": "hush", "broker-a.heap": "2g", "tls.server.keyPassword": "",
+			},
+		},
 		Nodes: []Node{{Command: "java -Dsecret.key=hush -Xmx2g", Settings: map[string]string{
-			"innerClientAuthenticationCredentials": `{"accessKey":"hush"}`, "other": `{"secretKey":"hush"}`, "brokerRole": "SLAVE", "metricsGrpcExporterHeader": "Authorization:hush",
+			"innerClientAuthenticationCredentials": `{"accessKey":"hush"}`, "other": `{"secretKey":"hush"}`,
+			"brokerRole": "SLAVE", "metricsGrpcExporterHeader": "Authorization:hush",
 		}}},
 	}
 	body, err := Encode(run)
@@ -33,7 +38,10 @@ func TestNoSecretIsWritten(t *testing.T) {
 	if strings.Contains(text, "hush") || strings.Contains(text, "sh\\\"") {
 		t.Errorf("a secret was written:\n%s", text)
 	}
-	for _, want := range []string{"flushDiskType: SYNC_FLUSH", "brokerRole: SLAVE}", `"broker-a.heap": "2g"`, `"tls.server.keyPassword": ""`, "rate=5000/s", `"brokerRole": "SLAVE"`} {
+	for _, want := range []string{
+		"flushDiskType: SYNC_FLUSH", "brokerRole: SLAVE}", `"broker-a.heap": "2g"`, `"tls.server.keyPassword": ""`,
+		"rate=5000/s", `"brokerRole": "SLAVE"`,
+	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%s is gone:\n%s", want, text)
 		}

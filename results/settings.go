@@ -74,7 +74,9 @@ func (p *Profile) SyncsToDisk() bool {
 
 // SettingsText returns the settings as "key=value, key=value", sorted.
 func (d *Durability) SettingsText() string {
-	return strings.Join(mapSlice(slices.Sorted(maps.Keys(d.Settings)), func(key string) string { return key + "=" + d.Settings[key] }), ", ")
+	return strings.Join(mapSlice(slices.Sorted(maps.Keys(d.Settings)), func(key string) string {
+		return key + "=" + d.Settings[key]
+	}), ", ")
 }
 
 // diffSettings returns the settings that differ between two targets, with both values. It returns

@@ -21,7 +21,8 @@ func TestLongTimeline(t *testing.T) {
 		if i >= n/3 {
 			phase = "rush"
 		}
-		p := Point{EndMillis: int64(i+1) * 1000, SpanMillis: 1000, Phase: phase, Ops: map[string]OpPoint{OpSend: {Count: 2, Max: int64(i)}},
+		p := Point{EndMillis: int64(i+1) * 1000, SpanMillis: 1000, Phase: phase,
+			Ops: map[string]OpPoint{OpSend: {Count: 2, Max: int64(i)}},
 			Lag: map[string]int64{"g": int64(i % 1000)}, Nodes: map[string]NodePoint{"a": {CPU: 0.5, RSSBytes: 7, ReadBytes: 1}}}
 		if err := w.Point(p); err != nil {
 			t.Fatal(err)

@@ -13,8 +13,8 @@ import (
 
 // importRules are the walls of docs/design.md. A package that matches from may import, of this
 // module, only the packages that match one of the space-separated patterns in to. The first
-// matching rule applies, and a pattern that ends in /... also matches everything below it. All of the load generator may import internal/i18n
-// and internal/secret.
+// matching rule applies, and a pattern that ends in /... also matches everything below it. All of the load generator
+// may import internal/i18n and internal/secret.
 var importRules = []struct{ from, to string }{
 	{"cmd/...", "..."},
 	{"test/...", "..."},
@@ -31,18 +31,23 @@ var importRules = []struct{ from, to string }{
 	// The engine knows no protocol: it reaches a cluster through a driver.
 	{"workloads", "workloads/library profiles/faults internal/strictyaml results"},
 	{"workloads/driver/wire", "workloads workloads/driver workloads/internal/drivers/rocketmq " + clientPackages},
-	{"workloads/driver/...", "workloads workloads/driver workloads/internal/drivers/rocketmq workloads/internal/drivers/grpcapi workloads/internal/drivers/peer"},
+	{"workloads/driver/...", "workloads workloads/driver workloads/internal/drivers/rocketmq " +
+		"workloads/internal/drivers/grpcapi workloads/internal/drivers/peer"},
 	{"workloads/internal/judge", "workloads workloads/internal/arrival workloads/driver internal/sysmon results"},
-	{"workloads/internal/load/internal/generator", "workloads/internal/load/internal/clock workloads/internal/load/internal/failover internal/sysmon " +
-		"workloads/internal/arrival " + observationPackages + enginePackages},
-	{"workloads/internal/load/internal/accounting", observationPackages + "workloads/internal/judge workloads workloads/driver results"},
-	{"workloads/internal/load/...", "workloads/internal/load/... workloads/internal/arrival workloads/internal/judge workloads/internal/ledger internal/spool profiles " +
+	{"workloads/internal/load/internal/generator",
+		"workloads/internal/load/internal/clock workloads/internal/load/internal/failover internal/sysmon " +
+			"workloads/internal/arrival " + observationPackages + enginePackages},
+	{"workloads/internal/load/internal/accounting",
+		observationPackages + "workloads/internal/judge workloads workloads/driver results"},
+	{"workloads/internal/load/...", "workloads/internal/load/... workloads/internal/arrival workloads/internal/judge " +
+		"workloads/internal/ledger internal/spool profiles " +
 		"profiles/faults workloads/internal/diagnosis " + enginePackages},
 	{"workloads/runner", "workloads/... profiles/... results/... internal/filter"},
 	{"workloads/capacity", "workloads/... profiles results"},
 	{"workloads/kubernetes", "workloads/runner internal/kubectl results"},
 	{"workloads/internal/sampling", "workloads/driver results " + clientPackages},
-	{"workloads/derive", "workloads workloads/driver workloads/internal/drivers/rocketmq workloads/internal/payload " + clientPackages},
+	{"workloads/derive",
+		"workloads workloads/driver workloads/internal/drivers/rocketmq workloads/internal/payload " + clientPackages},
 	{"workloads/calibrate", "workloads/... results " + clientPackages},
 	{"workloads/...", enginePackages},
 
@@ -59,7 +64,8 @@ var importRules = []struct{ from, to string }{
 	{"refbroker/internal/timer", "refbroker/internal/store " + basePackages},
 	{"refbroker/internal/sim/history", ""},
 	{"refbroker/internal/sim/check", "refbroker/internal/sim/history"},
-	{"refbroker/internal/sim/workload", "refbroker/internal/sim/history workloads/driver/... " + clientPackages + " " + basePackages},
+	{"refbroker/internal/sim/workload",
+		"refbroker/internal/sim/history workloads/driver/... " + clientPackages + " " + basePackages},
 	{simulator, "refbroker/internal/... " + clientPackages},
 	{"refbroker/internal/ha", "refbroker/internal/auth refbroker/internal/store " + basePackages},
 	{"refbroker/internal/...", basePackages},
@@ -69,13 +75,16 @@ var importRules = []struct{ from, to string }{
 const (
 	simulator = "refbroker/internal/sim/..." // which no other package may import
 
-	observationPackages = "workloads/internal/load/internal/outage workloads/internal/ledger workloads/internal/load/internal/layout workloads/internal/load/internal/observation workloads/internal/load/internal/recorder "
+	observationPackages = "workloads/internal/load/internal/outage workloads/internal/ledger " +
+		"workloads/internal/load/internal/layout workloads/internal/load/internal/observation " +
+		"workloads/internal/load/internal/recorder "
 
 	clientPackages = "refbroker/admin refbroker/protocol/... refbroker/remoting"
 	enginePackages = "workloads workloads/driver workloads/internal/payload workloads/internal/... results"
 	basePackages   = "refbroker/protocol/... refbroker/internal/budget refbroker/internal/conf refbroker/internal/jsonfile " +
 		"refbroker/internal/task refbroker/internal/vfs refbroker/internal/vnet"
-	nodePackages   = basePackages + " " + clientPackages + " internal/statictopic refbroker/internal/auth refbroker/internal/exporter"
+	nodePackages = basePackages + " " + clientPackages +
+		" internal/statictopic refbroker/internal/auth refbroker/internal/exporter"
 	brokerPackages = nodePackages + " internal/filter refbroker/internal/ha refbroker/internal/store refbroker/internal/timer"
 )
 
@@ -139,7 +148,8 @@ func forbidden(from string, imports []string) (bad []string, ruled bool) {
 			allowed := func(pattern string) bool {
 				return matches(pattern, path) && (matches(simulator, from) || !matches(simulator, path))
 			}
-			if ours && !((path == "internal/i18n" || path == "internal/secret") && !matches("refbroker/...", from)) && !slices.ContainsFunc(strings.Fields(rule.to), allowed) {
+			if ours && !((path == "internal/i18n" || path == "internal/secret") && !matches("refbroker/...", from)) &&
+				!slices.ContainsFunc(strings.Fields(rule.to), allowed) {
 				bad = append(bad, path)
 			}
 		}

@@ -102,7 +102,9 @@ func TestMaxRateBetween(t *testing.T) {
 	for _, c := range []struct {
 		from, to time.Duration
 		want     float64
-	}{{0, s, 10}, {0, 3 * s, 20}, {2 * s, 4 * s, 30}, {3 * s, 4*s + 1, 100}, {5 * s, 9 * s, 20}, {4 * s, 9 * s, 100}, {0, 9 * s, 100}} {
+	}{
+		{0, s, 10}, {0, 3 * s, 20}, {2 * s, 4 * s, 30}, {3 * s, 4*s + 1, 100}, {5 * s, 9 * s, 20}, {4 * s, 9 * s, 100}, {0, 9 * s, 100},
+	} {
 		if got := a.maxRateBetween(c.from, c.to); math.Abs(got-c.want) > 1e-6 {
 			t.Errorf("from %s to %s: %g, want %g", c.from, c.to, got, c.want)
 		}

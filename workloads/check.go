@@ -127,7 +127,8 @@ func (d *decoder) checkConcurrency(p Producer, at span, path string) {
 	for _, ph := range d.plan.Phases {
 		for _, a := range ph.Arrivals {
 			if a.Producer == p.Name && a.Process == Closed && p.OneWay {
-				d.Report(at, path, i18n.Sprintf("phase %s waits for responses, and producer group %s sends one-way", quote(ph.Name), quote(p.Name)),
+				d.Report(at, path,
+					i18n.Sprintf("phase %s waits for responses, and producer group %s sends one-way", quote(ph.Name), quote(p.Name)),
 					i18n.Sprintf("give the phase a rate in place of `max` or `closedLoop`"))
 				return
 			}
@@ -172,7 +173,8 @@ func (p *Plan) explainMissing(t Threshold) (message, hint i18n.Message) {
 	case p.ConsumesOnly():
 		return explainNeedsProducers(t)
 	case in(results.KindGap):
-		return i18n.Sprintf("`gaps` applies to a workload that only consumes"), i18n.Sprintf("use `lost`, which checks each acknowledged message")
+		return i18n.Sprintf("`gaps` applies to a workload that only consumes"),
+			i18n.Sprintf("use `lost`, which checks each acknowledged message")
 	case needsReaders && len(p.Consumers) == 0:
 		return i18n.Sprintf("%s needs a consumer group, and there is none", quote(t.Text)),
 			i18n.Sprintf("add `consumers`, or leave out the threshold")

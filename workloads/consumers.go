@@ -68,15 +68,18 @@ func (d *decoder) checkConsumer(o *object, c *Consumer) {
 	case o.has("invisible") && c.Mode != Pop:
 		o.reject("invisible", i18n.Sprintf("`invisible` requires `mode: pop`"), i18n.Sprintf("write `mode: pop`, or leave it out"))
 	case c.Broadcast && c.Mode == Pop:
-		o.reject("broadcast", i18n.Sprintf("`mode: pop` and `broadcast` exclude each other: POP delivers a message to one member"), either)
+		o.reject("broadcast",
+			i18n.Sprintf("`mode: pop` and `broadcast` exclude each other: POP delivers a message to one member"), either)
 	case c.Broadcast && o.has("fail"):
-		o.reject("fail", i18n.Sprintf("`broadcast` and `fail` exclude each other: a broadcast message that fails is not delivered again"),
+		o.reject("fail",
+			i18n.Sprintf("`broadcast` and `fail` exclude each other: a broadcast message that fails is not delivered again"),
 			either)
 	case c.Broadcast && o.has("churn"):
 		o.reject("churn", i18n.Sprintf("`broadcast` and `churn` exclude each other: broadcast offsets are local, "+
 			"so what an absent member misses is not known"), either)
 	case d.consumesOnly && o.has("fail"):
-		o.reject("fail", i18n.Sprintf("`fail` applies to the run's own messages, and the workload only consumes"), i18n.Sprintf("leave it out"))
+		o.reject("fail", i18n.Sprintf("`fail` applies to the run's own messages, and the workload only consumes"),
+			i18n.Sprintf("leave it out"))
 	case c.Mode == Pull && o.has("fail"):
 		o.reject("fail",
 			i18n.Sprintf("`mode: pull` and `fail` exclude each other: a pull consumer does not send failed messages back for a retry"),

@@ -88,7 +88,8 @@ func (d *decoder) objectOf(n *node, path string, what i18n.Message, allowed []st
 	}
 	if n.Kind != mapNode {
 		o.malformed = true
-		d.reportWrongKind(n, path, what, i18n.Sprintf("a mapping"), i18n.Sprintf("its keys are %s", strings.Join(quoteAll(allowed), ", ")))
+		d.reportWrongKind(n, path, what, i18n.Sprintf("a mapping"),
+			i18n.Sprintf("its keys are %s", strings.Join(quoteAll(allowed), ", ")))
 		return o
 	}
 	for _, e := range n.Entries {
@@ -108,7 +109,8 @@ func (d *decoder) objectOf(n *node, path string, what i18n.Message, allowed []st
 // meant.
 func (o *object) reportUnknownKey(e entry, n *node, allowed []string) string {
 	meant := nearest(e.Key, allowed)
-	o.d.Report(e.At, o.pathTo(e.Key), i18n.Sprintf("unknown key %s in %s", quote(e.Key), o.label), didYouMeanKey(o.path, e.Key, allowed))
+	o.d.Report(e.At, o.pathTo(e.Key), i18n.Sprintf("unknown key %s in %s", quote(e.Key), o.label),
+		didYouMeanKey(o.path, e.Key, allowed))
 	if e.Value.Kind == scalarNode {
 		o.d.Mute(e.Value) // further errors would quote it, and it may be a secret
 	}
@@ -319,8 +321,9 @@ var synonyms = strictyaml.Synonyms{
 	"processing": {"delay", "work", "latency", "sleep"}, "tags": {"filter", "subscription", "expression", "tag"},
 	"exponent": {"s", "skew", "theta", "alpha"}, "arrivals": {"load", "traffic", "producerRate"},
 	"queues":  {"partitions", "queueNums", "partitionsPerTopic"},
-	"content": {"payloadFile", "useRandomizedPayloads", "randomBytesRatio"}, "keys": {"keyDistributor"}, "closedLoop": {"vus", "users"},
-	"kind": {"type"}, "distribution": {"type", "kind", "dist"}, "value": {"fixed"},
+	"content": {"payloadFile", "useRandomizedPayloads", "randomBytesRatio"}, "keys": {"keyDistributor"},
+	"closedLoop": {"vus", "users"},
+	"kind":       {"type"}, "distribution": {"type", "kind", "dist"}, "value": {"fixed"},
 	"from": {"start", "min"}, "to": {"end", "max"}, "lognormal": {"normal", "gaussian", "log-normal"},
 	"compressible": {"compressed", "text"}, "poisson": {"random"}, "constant": {"fixed", "uniform"},
 	"receive": {"consume", "e2e", "endToEnd"}, "send": {"produce", "publish"}, "errorRate": {"errors", "failures"},

@@ -12,7 +12,9 @@ const DefaultErrorRate = 0.01
 
 // defaultCounts lists the counts that a default check limits to 0.
 var defaultCounts = slices.Concat(
-	[]string{results.KindLost, results.KindCorrupt, results.KindMisrouted, results.KindVisible, results.KindEarly, results.MetricUnrecovered},
+	[]string{
+		results.KindLost, results.KindCorrupt, results.KindMisrouted, results.KindVisible, results.KindEarly, results.MetricUnrecovered,
+	},
 	results.ConsistencyChecks,
 	[]string{results.MetricFailedEvents},
 )
@@ -63,7 +65,9 @@ func (p *Plan) addDefault(t Threshold) {
 // addDefaultCount appends the default check on a count, for the consumer groups in which no threshold replaces it.
 func (p *Plan) addDefaultCount(metric string) {
 	isReplaced := func(group string) bool {
-		return slices.ContainsFunc(p.Thresholds, func(t Threshold) bool { return t.ReplacesDefault && t.Metric == metric && t.Group == group })
+		return slices.ContainsFunc(p.Thresholds, func(t Threshold) bool {
+			return t.ReplacesDefault && t.Metric == metric && t.Group == group
+		})
 	}
 	if isReplaced("") {
 		return
@@ -88,7 +92,8 @@ func (p *Plan) canCount(metric string) bool {
 	case p.ConsumesOnly():
 		return metric == results.KindCorrupt || metric == results.MetricUnrecovered
 	case len(p.Consumers) == 0:
-		return slices.Contains([]string{results.KindLost, results.KindCorrupt, results.KindOffsetConflict, results.MetricUnrecovered}, metric)
+		return slices.Contains([]string{results.KindLost, results.KindCorrupt, results.KindOffsetConflict, results.MetricUnrecovered},
+			metric)
 	}
 	return slices.ContainsFunc(p.Producers, func(g Producer) bool { return g.CanViolate(metric) })
 }

@@ -131,11 +131,14 @@ func referenceTables() string {
 	var b strings.Builder
 	for _, name := range append([]string{""}, objects()...) {
 		def := definition(name)
-		fmt.Fprintf(&b, "## %s\n%s\n\n| key | value | default | |\n|---|---|---|---|\n", heading(def.at("title").text()), def.at("description").text())
+		fmt.Fprintf(&b, "## %s\n%s\n\n| key | value | default | |\n|---|---|---|---|\n", heading(def.at("title").text()),
+			def.at("description").text())
 		for _, key := range keysOf(name) {
 			p := def.at("properties", key)
 			text := p.at("description").text()
-			if def.at("required") != nil && slices.ContainsFunc(def.at("required").items, func(n *schemaNode) bool { return n.text() == key }) {
+			if def.at("required") != nil && slices.ContainsFunc(def.at("required").items, func(n *schemaNode) bool {
+				return n.text() == key
+			}) {
 				text = strings.TrimSpace("Required. " + text)
 			}
 			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", key, valueOf(p), defaultOf(p), cell(text))

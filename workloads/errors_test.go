@@ -112,7 +112,10 @@ func checkFive(t *testing.T, err error) {
 	for _, e := range all.List {
 		got = append(got, fmt.Sprintf("%d:%d %s", e.Line, e.Column, e.Path))
 	}
-	want := []string{"2:10 producers.shop.sise", "5:15 phases.rush.duration", "6:22 phases.rush.arrivals.rate", "7:11 phases.drain.arrivals", "9:5 thresholds.0"}
+	want := []string{
+		"2:10 producers.shop.sise", "5:15 phases.rush.duration", "6:22 phases.rush.arrivals.rate",
+		"7:11 phases.drain.arrivals", "9:5 thresholds.0",
+	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("errors (-want +got):\n%s", diff)
 	}
@@ -126,7 +129,8 @@ func checkFive(t *testing.T, err error) {
 func TestThresholdErrorColumn(t *testing.T) {
 	t.Parallel()
 	for _, line := range []string{
-		"send.p50 <= |50", "send.rate >= 5/s per |5", "send.p99 <= 10ms per |10ms", "rush.|s.send.p99 <= 5s", "lost == |0.5", "rush.|us.receive.p99 <= 5s",
+		"send.p50 <= |50", "send.rate >= 5/s per |5", "send.p99 <= 10ms per |10ms", "rush.|s.send.p99 <= 5s", "lost == |0.5",
+		"rush.|us.receive.p99 <= 5s",
 	} {
 		before, after, _ := strings.Cut(line, "|")
 		_, err := Parse("x.yaml", []byte("consumers: {s: }\n"+tiny+"thresholds:\n  - "+before+after+"\n"), nil)
@@ -140,7 +144,8 @@ func TestThresholdErrorColumn(t *testing.T) {
 // TestBeyondBounds checks that a workload beyond the limits is rejected, not truncated.
 func TestBeyondBounds(t *testing.T) {
 	t.Parallel()
-	const every = "consumers: {c: }\nphases: {rush: {duration: 1000s, arrivals: 5/s, events: [{every: %s, pause: {group: c, for: 1ms}}]}}\n"
+	const every = "consumers: {c: }\nphases: {rush: {duration: 1000s, arrivals: 5/s, events: [{every: %s, pause: {group: " +
+		"c, for: 1ms}}]}}\n"
 	if p := parse(t, fmt.Sprintf(every, "1001ms")); len(p.Phases[0].Events) != 1000 {
 		t.Errorf("%d events", len(p.Phases[0].Events))
 	}
@@ -162,7 +167,8 @@ func TestBeyondBounds(t *testing.T) {
 func hostile() map[string]string {
 	bomb := "a: &a [x, x, x, x, x, x, x, x, x]\n"
 	for c := 'b'; c <= 'j'; c++ {
-		bomb += fmt.Sprintf("%c: &%c [*%c, *%c, *%c, *%c, *%c, *%c, *%c, *%c, *%c]\n", c, c, c-1, c-1, c-1, c-1, c-1, c-1, c-1, c-1, c-1)
+		bomb += fmt.Sprintf("%c: &%c [*%c, *%c, *%c, *%c, *%c, *%c, *%c, *%c, *%c]\n", c, c, c-1, c-1, c-1, c-1, c-1, c-1,
+			c-1, c-1, c-1)
 	}
 	deep := ""
 	for i := range 300 {
@@ -239,8 +245,10 @@ func FuzzLoad(f *testing.F) {
 	f.Add("phases\n \x7f:", "phases.=0")
 	f.Add(fuller, "scale=3")
 	f.Add(fuller, "phases.calm.events.0.at=1s")
-	f.Add("vars: {a: 5/s}\nphases: {rush: {duration: 5s, arrivals: ${a}, events: [{at: \"${b:-1s}\", fault: {kill: x}}]}}\n", "a=${b:-6/s}")
-	f.Add("extends: smoke\nvars: {a: 5s}\nphases: {rush: {duration: ${a}}, ramp: , late: {duration: 1m, arrivals: {sine: {low: 1/s, high: 9/s}}}}\n", "a=7s")
+	f.Add("vars: {a: 5/s}\nphases: {rush: {duration: 5s, arrivals: ${a}, events: [{at: \"${b:-1s}\", fault: {kill: x}}]}}\n",
+		"a=${b:-6/s}")
+	f.Add("extends: smoke\nvars: {a: 5s}\nphases: {rush: {duration: ${a}}, ramp: , late: {duration: 1m, arrivals: {sine: "+
+		"{low: 1/s, high: 9/s}}}}\n", "a=7s")
 	f.Add(tiny, "producers={p: {size: {mean: 1KiB}}}")
 	for _, e := range Library() {
 		text, err := library.Files.ReadFile(e.Name)
@@ -312,7 +320,8 @@ func checkPlan(t *testing.T, p *Plan) {
 			if a.Process == Closed {
 				n = float64(a.Concurrency)
 			}
-			if !(n >= 0) || (len(a.Rate) == 0) != (a.Process == Closed || a.Process == Trace) || !slices.ContainsFunc(p.Producers, func(q Producer) bool { return q.Name == a.Producer }) {
+			if !(n >= 0) || (len(a.Rate) == 0) != (a.Process == Closed || a.Process == Trace) ||
+				!slices.ContainsFunc(p.Producers, func(q Producer) bool { return q.Name == a.Producer }) {
 				t.Fatalf("arrivals %+v", a)
 			}
 			total += n
@@ -322,12 +331,15 @@ func checkPlan(t *testing.T, p *Plan) {
 		t.Fatalf("%g messages", total)
 	}
 	for _, q := range p.Producers {
-		if q.Count < 1 || q.MaxInFlight < 1 || q.Batch < 1 || q.Timeout <= 0 || (q.Size.A < MinSize && q.Size.Kind != DistUniform && q.Size.Kind != DistEmpirical) || !slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.Name == q.Topic }) {
+		if q.Count < 1 || q.MaxInFlight < 1 || q.Batch < 1 || q.Timeout <= 0 ||
+			(q.Size.A < MinSize && q.Size.Kind != DistUniform && q.Size.Kind != DistEmpirical) ||
+			!slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.Name == q.Topic }) {
 			t.Fatalf("producer group %+v", q)
 		}
 	}
 	for _, c := range p.Consumers {
-		if c.Members < 0 || c.Threads < 1 || (c.Tags == "") == (c.SQL == "") || c.Mode == "" || !slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.Name == c.Topic }) {
+		if c.Members < 0 || c.Threads < 1 || (c.Tags == "") == (c.SQL == "") || c.Mode == "" ||
+			!slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.Name == c.Topic }) {
 			t.Fatalf("consumer group %+v", c)
 		}
 	}

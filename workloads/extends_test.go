@@ -56,11 +56,14 @@ phases:
   rush: {duration: 6s}
 thresholds: [duplicated == 0]
 `,
-		"late.yaml":     "extends: base.yaml\nphases: {late: {duration: 3s, arrivals: 1/s}}\n",
-		"first.yaml":    "extends: base.yaml\nphases: {warm-up: , quiet: {duration: 3s, arrivals: 1/s}, calm: {arrivals: {closedLoop: 4}}}\n",
-		"names.yaml":    "producers: {p: {properties: {region: cn, amount: {cn: 50%, us: 50%}}}}\nphases: {rush: {duration: 5s, arrivals: 5/s}}\n",
-		"kind.yaml":     "extends: names\nproducers: {p: {properties: {kind: vip, amount: {distribution: uniform, from: 1, to: 9}}}}\n",
-		"many.yaml":     "producers: {a: , b: }\nphases: {rush: {duration: 5s, arrivals: {a: {rate: 5/s, process: poisson}, b: {bursts: {rate: 1/s, burst: 9/s, every: 1s, for: 1ms}}}}}\n",
+		"late.yaml": "extends: base.yaml\nphases: {late: {duration: 3s, arrivals: 1/s}}\n",
+		"first.yaml": "extends: base.yaml\nphases: {warm-up: , quiet: {duration: 3s, arrivals: 1/s}, calm: {arrivals: " +
+			"{closedLoop: 4}}}\n",
+		"names.yaml": "producers: {p: {properties: {region: cn, amount: {cn: 50%, us: 50%}}}}\n" +
+			"phases: {rush: {duration: 5s, arrivals: 5/s}}\n",
+		"kind.yaml": "extends: names\nproducers: {p: {properties: {kind: vip, amount: {distribution: uniform, from: 1, to: 9}}}}\n",
+		"many.yaml": "producers: {a: , b: }\nphases: {rush: {duration: 5s, arrivals: {a: {rate: 5/s, process: poisson}, " +
+			"b: {bursts: {rate: 1/s, burst: 9/s, every: 1s, for: 1ms}}}}}\n",
 		"over.yaml":     "extends: many\nphases: {rush: {arrivals: {a: {ramp: {from: 1/s, to: 2/s}}, b: {bursts: {rate: 2/s}}}}}\n",
 		"smoke.yaml":    "extends: smoke.yaml\nseed: 9\n",
 		"deep/own.yaml": "extends: ../late\nname: own\n",
@@ -70,14 +73,16 @@ thresholds: [duplicated == 0]
 	if shop.Count != 1 || shop.Keys.Kind != KeyUniform || shop.Keys.Count != defaultKeys || shop.Size.Kind != DistExponential {
 		t.Errorf("shop is %+v", shop)
 	}
-	if names := fmt.Sprint(consumerNamesOf(top)); names != "[c new]" || top.Consumers[0].Members != 2 || top.Consumers[0].Threads != 5 {
+	if names := fmt.Sprint(consumerNamesOf(top)); names != "[c new]" || top.Consumers[0].Members != 2 ||
+		top.Consumers[0].Threads != 5 {
 		t.Errorf("consumers are %+v", top.Consumers)
 	}
 	if names := phaseNames(top); names != "calm between rush drain" {
 		t.Errorf("phases are %s", names)
 	}
 	base := top.Phases[0].Arrivals[0]
-	if base.Process != Poisson || len(base.Rate) != 2 || top.Phases[2].Duration != 6*time.Second || top.Phases[2].Arrivals[0].Rate[0].PerSecond != 5 {
+	if base.Process != Poisson || len(base.Rate) != 2 || top.Phases[2].Duration != 6*time.Second ||
+		top.Phases[2].Arrivals[0].Rate[0].PerSecond != 5 {
 		t.Errorf("phases are %+v", top.Phases)
 	}
 	if len(ownThresholds(top)) != 1 || top.Description != "base" || top.Name != "top" || strings.Contains(top.Text, "extends") {
@@ -90,7 +95,8 @@ thresholds: [duplicated == 0]
 	if names := phaseNames(first); names != "quiet calm rush drain" || first.Phases[1].Arrivals[0].Process != Closed {
 		t.Errorf("with the first phase replaced and a closed loop, phases are %s: %+v", names, first.Phases)
 	}
-	if p := loaded(t, dir, "kind.yaml").Producers[0].Properties; len(p) != 3 || p[1].Number.Kind != DistUniform || p[2].Name != "kind" {
+	if p := loaded(t, dir, "kind.yaml").Producers[0].Properties; len(p) != 3 || p[1].Number.Kind != DistUniform ||
+		p[2].Name != "kind" {
 		t.Errorf("properties with one called kind are %+v", p)
 	}
 	over := loaded(t, dir, "over.yaml").Phases[0].Arrivals
@@ -131,7 +137,9 @@ func loaded(t *testing.T, dir, name string, set ...string) *Plan {
 // TestVariablesInText checks that the value of a variable is still one value when Plan.Text is parsed again.
 func TestVariablesInText(t *testing.T) {
 	t.Parallel()
-	for _, value := range []string{"of:", "a: b", "- a", "-", "? a", "null", "~", "---", "...", "<<", "a\tb", "-5", "12:30", "a-b", "http://x"} {
+	for _, value := range []string{
+		"of:", "a: b", "- a", "-", "? a", "null", "~", "---", "...", "<<", "a\tb", "-5", "12:30", "a-b", "http://x",
+	} {
 		dir := writeFiles(t, map[string]string{"w.yaml": "vars: {x: '" + value + "'}\ndescription: ${x}\n" + tiny})
 		if p := loaded(t, dir, "w.yaml"); p.Description != strings.ReplaceAll(value, "\t", " ") {
 			t.Errorf("%q became %q", value, p.Description)
@@ -161,9 +169,10 @@ func TestRelativePaths(t *testing.T) {
 	dir := writeFiles(t, map[string]string{
 		"base/bin/payload": "0123456789",
 		"base/a.csv":       "1\n",
-		"base/base.yaml":   "producers: {p: {content: {kind: file, path: bin/payload}}}\nphases: {rush: {duration: 5s, arrivals: {trace: {file: a.csv}}}}\n",
-		"mine/mine.yaml":   "extends: ../base/base.yaml\n",
-		"mine/a.csv":       "1\n2\n",
+		"base/base.yaml": "producers: {p: {content: {kind: file, path: bin/payload}}}\n" +
+			"phases: {rush: {duration: 5s, arrivals: {trace: {file: a.csv}}}}\n",
+		"mine/mine.yaml": "extends: ../base/base.yaml\n",
+		"mine/a.csv":     "1\n2\n",
 	})
 	p := loaded(t, dir, "mine/mine.yaml")
 	if c := p.Producers[0].Content; string(c.Data) != "0123456789" || c.Path != filepath.FromSlash("../base/bin/payload") {
@@ -172,7 +181,8 @@ func TestRelativePaths(t *testing.T) {
 	if n := len(p.Phases[0].Arrivals[0].Times); n != 1 {
 		t.Errorf("the trace has %d arrivals", n)
 	}
-	for name, text := range map[string]string{"base/a.csv": "2\n", "base/bin/payload": "9876543210"} { // another load, with the same text
+	// another load, with the same text
+	for name, text := range map[string]string{"base/a.csv": "2\n", "base/bin/payload": "9876543210"} {
 		was := loaded(t, dir, "mine/mine.yaml").FilesSHA256
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -204,9 +214,11 @@ description: about ${name} and $money
 		want string
 	}{
 		{nil, "50 2000 3s 1m30s 7 2000 20000 about fulfilment and $money"},
-		{[]string{"peak=9/s", "vars.base=1", "vars.work=1ms", "vars.limit=5", "vars.name=x y"}, "10 9 3s 1m30s 7 1000 5000 about x y and $money"},
+		{[]string{"peak=9/s", "vars.base=1", "vars.work=1ms", "vars.limit=5", "vars.name=x y"},
+			"10 9 3s 1m30s 7 1000 5000 about x y and $money"},
 		{[]string{"vars.rate=1k/s", "phases.rush.duration=${time}", "vars={time: 4s, peak: 6/s, base: 2, half: 1/s, name: n}"}, ""},
-		{[]string{"vars.rate=1k/s", "phases.calm.duration=${time}", "time=4s"}, "50 2000 4s 4s 1000 2000 20000 about fulfilment and $money"},
+		{[]string{"vars.rate=1k/s", "phases.calm.duration=${time}", "time=4s"},
+			"50 2000 4s 4s 1000 2000 20000 about fulfilment and $money"},
 	} {
 		p, err := Parse("test.yaml", []byte(text), c.set)
 		if c.want == "" {
@@ -220,7 +232,8 @@ description: about ${name} and $money
 			continue
 		}
 		r := p.Phases[0].Arrivals[0].Rate
-		got := fmt.Sprint(r[0].PerSecond, " ", r[1].PerSecond, " ", p.Phases[0].Duration, " ", p.Phases[1].Duration, " ", p.Phases[1].Arrivals[0].Rate[0].PerSecond, " ",
+		got := fmt.Sprint(r[0].PerSecond, " ", r[1].PerSecond, " ", p.Phases[0].Duration, " ", p.Phases[1].Duration, " ",
+			p.Phases[1].Arrivals[0].Rate[0].PerSecond, " ",
 			p.Consumers[0].Processing.A, " ", p.Thresholds[0].Value, " ", p.Description)
 		if got != c.want {
 			t.Errorf("%v: got %s, want %s", c.set, got, c.want)
@@ -257,7 +270,8 @@ phases:
 	} {
 		p := parse(t, fmt.Sprintf(text, c.drain), "scale="+c.scale)
 		rush := p.Phases[1]
-		got := fmt.Sprint(p.Phases[0].Duration, rush.Duration, rush.Events[0].At, rush.Events[0].Fault.For, rush.Events[1].At, rush.Events[1].Pause.For, p.Phases[2].Duration, p.Phases[0].Arrivals[0].Rate[0].At)
+		got := fmt.Sprint(p.Phases[0].Duration, rush.Duration, rush.Events[0].At, rush.Events[0].Fault.For, rush.Events[1].At,
+			rush.Events[1].Pause.For, p.Phases[2].Duration, p.Phases[0].Arrivals[0].Rate[0].At)
 		if got != c.want || rush.Arrivals[0].Peak() != 9 {
 			t.Errorf("scale %s: got %s, want %s", c.scale, got, c.want)
 		}

@@ -24,7 +24,8 @@ var faultActions = func() (all []string) {
 var (
 	faultHint  = i18n.Sprintf("for example `fault: {kill: master of broker-a, for: 10s}`")
 	targetHint = i18n.Sprintf(
-		"name a node, or write `master of NAME`, `slave of NAME`, `any master`, `any slave`, `controller leader` or `controller follower`")
+		"name a node, or write `master of NAME`, `slave of NAME`, `any master`, `any slave`, `controller leader` or " +
+			"`controller follower`")
 )
 
 // featureOf returns the feature that a target needs for a fault. All process faults need NodeFaults; for the
@@ -66,7 +67,8 @@ func (d *decoder) readFaultTarget(o *object, key string) string {
 	}
 	target := strings.Join(strings.Fields(text), " ")
 	if faults.SelectsAll(target) && key != string(faults.PowerCut) {
-		d.Report(n.At, o.pathTo(key), i18n.Sprintf("%s takes one node: only power-cut applies to %s", quote(key), quote(target)), targetHint)
+		d.Report(n.At, o.pathTo(key),
+			i18n.Sprintf("%s takes one node: only power-cut applies to %s", quote(key), quote(target)), targetHint)
 		return ""
 	}
 	if !faults.IsTarget(target) && !faults.SelectsAll(target) {
@@ -105,7 +107,8 @@ func (d *decoder) readSeverity(o *object, f *faults.Fault) {
 	switch {
 	case o.has("share") && f.Action != faults.Loss:
 		o.reject("share", i18n.Sprintf("`share` has no meaning for `%s`", f.Action), i18n.Sprintf("it applies to `loss`"))
-	case f.Action == faults.Loss && o.required("share", i18n.Sprintf("for example `fault: {loss: broker-a, share: 5%%, for: 10s}`")) != nil:
+	case f.Action == faults.Loss &&
+		o.required("share", i18n.Sprintf("for example `fault: {loss: broker-a, share: 5%%, for: 10s}`")) != nil:
 		f.Share = o.quantity("share", shares, 0, 0, 1)
 	}
 }

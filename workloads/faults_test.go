@@ -54,15 +54,20 @@ func TestFaults(t *testing.T) {
 	const s = time.Second
 	events := parse(t, disasters).Phases[0].Events
 	drawn := events[len(events)-2]
-	if !drawn.Drawn || drawn.At < 50*s || drawn.At > 60*s || drawn.At != drawn.At.Round(time.Millisecond) || drawn.Fault.Action != faults.Freeze {
+	if !drawn.Drawn || drawn.At < 50*s || drawn.At > 60*s || drawn.At != drawn.At.Round(time.Millisecond) ||
+		drawn.Fault.Action != faults.Freeze {
 		t.Errorf("at random: %+v", drawn)
 	}
 	want := []Event{
 		{At: 5 * s, Fault: &faults.Fault{Action: faults.Kill, Target: "master of broker-a", For: 10 * s}},
 		{At: 6 * s, Fault: &faults.Fault{Action: faults.Stop, Target: "any slave", For: s}},
-		{At: 7 * s, Fault: &faults.Fault{Action: faults.Partition, Target: "controller leader", Peers: []string{"clients"}, Way: "in", For: 3 * s}},
+		{At: 7 * s, Fault: &faults.Fault{
+			Action: faults.Partition, Target: "controller leader", Peers: []string{"clients"}, Way: "in", For: 3 * s,
+		}},
 		{At: 8 * s, Fault: &faults.Fault{Action: faults.Delay, Target: "broker-a", By: 20 * time.Millisecond, For: 3 * s}},
-		{At: 9 * s, Fault: &faults.Fault{Action: faults.Loss, Target: "broker-a", Peers: []string{"slave of broker-a"}, Way: "out", Share: .05, For: 3 * s}},
+		{At: 9 * s, Fault: &faults.Fault{
+			Action: faults.Loss, Target: "broker-a", Peers: []string{"slave of broker-a"}, Way: "out", Share: .05, For: 3 * s,
+		}},
 		{At: 10 * s, Fault: &faults.Fault{Action: faults.FullDisk, Target: "broker-a", For: 3 * s}},
 		{At: 11 * s, Fault: &faults.Fault{Action: faults.SlowDisk, Target: "broker-a", By: 5 * time.Millisecond, For: 3 * s}},
 		{At: 16 * s, Fault: &faults.Fault{Action: faults.Stop, Target: "any slave", For: s}},
@@ -89,7 +94,8 @@ func TestFaultsGetADrain(t *testing.T) {
 func TestRandomEvents(t *testing.T) {
 	t.Parallel()
 	text := func(seed string) string {
-		return "seed: " + seed + "\nconsumers: {c: }\nphases: {rush: {duration: 1000s, arrivals: 5/s, events: [{every: {distribution: exponential, mean: 2s, max: 20s}, pause: {group: c, for: 1s}}]}}\n"
+		return "seed: " + seed + "\nconsumers: {c: }\nphases: {rush: {duration: 1000s, arrivals: 5/s, events: [{every: " +
+			"{distribution: exponential, mean: 2s, max: 20s}, pause: {group: c, for: 1s}}]}}\n"
 	}
 	a := parse(t, text("7"))
 	again := parse(t, text("7"))

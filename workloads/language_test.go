@@ -89,7 +89,8 @@ func TestAdvancedFeatures(t *testing.T) {
 	t.Parallel()
 	got := parse(t, fuller)
 	const s = time.Second
-	if diff := cmp.Diff(map[string]string{"flushDiskType": "SYNC_FLUSH", "maxMessageSize": "65536", "slaveReadEnable": "true", "enablePropertyFilter": "true"}, got.Broker); diff != "" {
+	if diff := cmp.Diff(map[string]string{"flushDiskType": "SYNC_FLUSH", "maxMessageSize": "65536",
+		"slaveReadEnable": "true", "enablePropertyFilter": "true"}, got.Broker); diff != "" {
 		t.Error(diff)
 	}
 	size := Dist{Kind: DistFixed, A: 1024}
@@ -108,23 +109,33 @@ func TestAdvancedFeatures(t *testing.T) {
 		return p
 	}
 	producers := []Producer{
-		group(Producer{Name: "shop", Topic: "orders", Ordered: true, Content: Content{Kind: ContentJSON, Template: `{"step":"{{step}}"}`},
-			Keys: Keys{Kind: KeyFlow, Steps: []string{"created", "paid"}, Open: 50, Prefix: "order-"},
+		group(Producer{Name: "shop", Topic: "orders", Ordered: true,
+			Content: Content{Kind: ContentJSON, Template: `{"step":"{{step}}"}`},
+			Keys:    Keys{Kind: KeyFlow, Steps: []string{"created", "paid"}, Open: 50, Prefix: "order-"},
 			Properties: []Property{{Name: "region", Values: []Tag{{"cn", .7}, {"us", .3}}}, {Name: "channel", Values: []Tag{{"app", 1}}},
 				{Name: "kind", Values: []Tag{{"a", 1}, {"1", 1}}}, {Name: "amount", Number: Dist{Kind: DistUniform, A: 1, B: 1000}}}}),
-		group(Producer{Name: "logger", Topic: "logs", Batch: 16, Size: Dist{Kind: DistEmpirical, Values: []Weighted{{512, .3}, {1024, .6}}}}),
-		group(Producer{Name: "timer", Topic: "later", Delay: Delay{After: Dist{Kind: DistEmpirical, Values: []Weighted{{1e6, 1}, {2e6, 1}}}, Share: .2}}),
+		group(Producer{
+			Name: "logger", Topic: "logs", Batch: 16, Size: Dist{Kind: DistEmpirical, Values: []Weighted{{512, .3}, {1024, .6}}},
+		}),
+		group(Producer{
+			Name: "timer", Topic: "later", Delay: Delay{
+				After: Dist{Kind: DistEmpirical, Values: []Weighted{{1e6, 1}, {2e6, 1}}}, Share: .2,
+			},
+		}),
 		group(Producer{Name: "level", Topic: "later", Delay: Delay{Level: 3, Share: 1}}),
 		group(Producer{Name: "fixed", Topic: "later", Delay: Delay{After: Dist{Kind: DistFixed, A: 5e6}, Share: 1}}),
 		group(Producer{Name: "sure", Topic: "bank", Transaction: Transaction{Commit: 1}}),
-		group(Producer{Name: "bank", Topic: "bank", Transaction: Transaction{Commit: .9, Rollback: .08, Unknown: .02, CheckCommit: .25}}),
+		group(Producer{
+			Name: "bank", Topic: "bank", Transaction: Transaction{Commit: .9, Rollback: .08, Unknown: .02, CheckCommit: .25},
+		}),
 		group(Producer{Name: "asker", Topic: "quotes", Request: true}),
 	}
 	if diff := cmp.Diff(producers, got.Producers, nearly); diff != "" {
 		t.Errorf("producers (-want +got):\n%s", diff)
 	}
 	none := Dist{Kind: DistFixed}
-	sql := withConsumerDefaults(Consumer{Name: "sql", Members: 1, SQL: "region = 'cn' AND (amount > 100)", FromLast: true, Processing: none, Fail: Fail{.1, -1}}, "orders", 20)
+	sql := withConsumerDefaults(Consumer{Name: "sql", Members: 1, SQL: "region = 'cn' AND (amount > 100)", FromLast: true,
+		Processing: none, Fail: Fail{.1, -1}}, "orders", 20)
 	sql.PullBatch = 8
 	sql.MaxReconsume = 3
 	of := func(c Consumer, topic string, mode Mode) Consumer {
@@ -169,19 +180,25 @@ func TestAdvancedFeatures(t *testing.T) {
 	if diff := cmp.Diff(events, base.Events); diff != "" {
 		t.Errorf("events (-want +got):\n%s", diff)
 	}
-	if got.Phases[0].Duration != s || base.Duration != 40*s || got.Phases[2].Duration != 20*s || base.Arrivals[1].Rate[1].At != 40*s {
+	if got.Phases[0].Duration != s || base.Duration != 40*s || got.Phases[2].Duration != 20*s ||
+		base.Arrivals[1].Rate[1].At != 40*s {
 		t.Errorf("scale gives %+v", got.Phases)
 	}
 	bursts := []RatePoint{{0, 10}, {7 * s, 10}, {7 * s, 200}, {8 * s, 200}, {8 * s, 10}}
 	if diff := cmp.Diff(bursts, base.Arrivals[0].Rate[:5]); diff != "" || base.Arrivals[0].Planned(40*s) != 5*(70+200) {
 		t.Errorf("bursts plan %g (-want +got):\n%s", base.Arrivals[0].Planned(40*s), diff)
 	}
-	loop := Arrivals{Producer: "asker", Process: Closed, Concurrency: 8, Think: Dist{Kind: DistExponential, A: 1e4, Max: float64(maxProcessing) / 1e3}}
+	loop := Arrivals{
+		Producer: "asker", Process: Closed, Concurrency: 8, Think: Dist{
+			Kind: DistExponential, A: 1e4, Max: float64(maxProcessing) / 1e3,
+		},
+	}
 	if diff := cmp.Diff(loop, base.Arrivals[7]); diff != "" {
 		t.Errorf("closed loop (-want +got):\n%s", diff)
 	}
 	thresholds := []Threshold{
-		{Text: "calm.shop.send.p99 <= 50ms per 10s", Phase: "calm", Group: "shop", Op: "send", Metric: "p99", Cmp: "<=", Value: 5e4, Unit: "us", Window: 10 * s},
+		{Text: "calm.shop.send.p99 <= 50ms per 10s", Phase: "calm", Group: "shop", Op: "send", Metric: "p99", Cmp: "<=",
+			Value: 5e4, Unit: "us", Window: 10 * s},
 		{Text: "asker.reply.p99 < 1s", Group: "asker", Op: "reply", Metric: "p99", Cmp: "<", Value: 1e6, Unit: "us"},
 		{Text: "send@broker-a.p33.3 < 1s", Op: "send", Broker: "broker-a", Metric: "p33.3", Cmp: "<", Value: 1e6, Unit: "us"},
 		{Text: "delivery.p90 < 1s", Op: "delivery", Metric: "p90", Cmp: "<", Value: 1e6, Unit: "us"},
@@ -194,7 +211,8 @@ func TestAdvancedFeatures(t *testing.T) {
 		{Text: "unknownReceived <= 5", Metric: "unknownReceived", Cmp: "<=", Value: 5},
 		{Text: "restart.server <= 5s", Fault: "restart", Metric: "server", Cmp: "<=", Value: 5e6, Unit: "us"},
 		{Text: "calm.send.p50 <= 5ms", Phase: "calm", Op: "send", Metric: "p50", Cmp: "<=", Value: 5000, Unit: "us"},
-		{Text: "calm.desk.receive.max <= 1s", Phase: "calm", Group: "desk", Op: "receive", Metric: "max", Cmp: "<=", Value: 1e6, Unit: "us"},
+		{Text: "calm.desk.receive.max <= 1s", Phase: "calm", Group: "desk", Op: "receive", Metric: "max", Cmp: "<=",
+			Value: 1e6, Unit: "us"},
 	}
 	if diff := cmp.Diff(thresholds, ownThresholds(got)); diff != "" {
 		t.Errorf("thresholds (-want +got):\n%s", diff)
@@ -253,11 +271,14 @@ func TestEveryField(t *testing.T) {
 	captured := "producers: {p: {content: {kind: messages, path: d.jsonl, order: random}, compression: zlib, compressFrom: 1B}}\n" +
 		"phases: {a: {arrivals: {trace: {file: c.csv}}}}\n"
 	collected := "producers: {p: {batch: {linger: 5ms}, oneWay: true}}\n" + tiny
-	files := "producers: {p: {priority: 1, content: {kind: file, path: b.bin}}}\nphases: {a: {duration: 5s, arrivals: {trace: {file: a.csv}}}}\n"
+	files := "producers: {p: {priority: 1, content: {kind: file, path: b.bin}}}\n" +
+		"phases: {a: {duration: 5s, arrivals: {trace: {file: a.csv}}}}\n"
 	files += "thresholds: [{threshold: failed == 0, abortOnFail: true, delayAbortEval: 1s}, send.serviceTime.max < 1s,\n" +
 		"  {threshold: send.errorRate <= 5%, replacesDefault: true}]\nlimits: {abortAfter: 5s}\ndrill: true\nfaultProbes: false\n"
 	seen := map[string]bool{"Plan.LeftOut": true, "Plan.Shadowing": true, "Message.Args": true}
-	for _, text := range []string{full, fuller, files, captured, collected, disasters, storageFaults, counted, ombSample + "producerRate: 0"} {
+	for _, text := range []string{
+		full, fuller, files, captured, collected, disasters, storageFaults, counted, ombSample + "producerRate: 0",
+	} {
 		p, err := Parse(filepath.Join(dir, "x.yaml"), []byte(text), []string{"seed=3"})
 		if err != nil {
 			t.Fatal(err)

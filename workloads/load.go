@@ -75,7 +75,12 @@ func Parse(file string, text []byte, set []string) (*Plan, error) {
 
 func load(src *source, text []byte, opt Options) (*Plan, error) {
 	d := &decoder{
-		Reader:   strictyaml.Reader{Noun: i18n.Sprintf("workload"), Minimum: i18n.Sprintf("`phases:` with one phase"), Sets: opt.Set, ShowValues: true},
+		Reader: strictyaml.Reader{
+			Noun:       i18n.Sprintf("workload"),
+			Minimum:    i18n.Sprintf("`phases:` with one phase"),
+			Sets:       opt.Set,
+			ShowValues: true,
+		},
 		checkSQL: opt.CheckSQL,
 		portable: opt.portable,
 		defaults: opt.Producers,

@@ -65,11 +65,14 @@ func TestDefaults(t *testing.T) {
 func TestConsumersGetADrain(t *testing.T) {
 	t.Parallel()
 	p := parse(t, tiny+"consumers: {fulfilment: }\n")
-	want := []Consumer{withConsumerDefaults(Consumer{Name: "fulfilment", Members: 1, Tags: "*", Processing: Dist{Kind: DistFixed}}, "rmqbench", 20)}
+	want := []Consumer{
+		withConsumerDefaults(Consumer{Name: "fulfilment", Members: 1, Tags: "*", Processing: Dist{Kind: DistFixed}}, "rmqbench", 20),
+	}
 	if diff := cmp.Diff(want, p.Consumers); diff != "" {
 		t.Errorf("consumers (-want +got):\n%s", diff)
 	}
-	if last := p.Phases[len(p.Phases)-1]; len(p.Phases) != 2 || last.Name != "drain" || !last.Drain || last.Duration != 30*time.Second {
+	if last := p.Phases[len(p.Phases)-1]; len(p.Phases) != 2 || last.Name != "drain" || !last.Drain ||
+		last.Duration != 30*time.Second {
 		t.Errorf("last phase is %+v", last)
 	}
 	p = parse(t, "consumers: {c: }\nphases:\n  drain: {duration: 5s, drain: false, arrivals: 5/s}\n")
@@ -142,7 +145,8 @@ func TestEverything(t *testing.T) {
 	got := parse(t, full)
 	const s = time.Second
 	want := &Plan{
-		Name: "full", Description: "everything at once", File: "test.yaml", Text: full, SHA256: got.SHA256, Seed: 42, Intensity: 2, Scale: 1, SetsQueues: true,
+		Name: "full", Description: "everything at once", File: "test.yaml", Text: full, SHA256: got.SHA256, Seed: 42,
+		Intensity: 2, Scale: 1, SetsQueues: true,
 		Topics: []Topic{{Name: "orders", Queues: 16}, {Name: "logs", Queues: 8}},
 		Producers: []Producer{{
 			Name: "shop", Topic: "orders", Batch: 1, Count: 3, MaxInFlight: 77, Timeout: 90 * s,
@@ -158,9 +162,12 @@ func TestEverything(t *testing.T) {
 			Tags:    []Tag{{"info", 1}, {"warn", 1}},
 		}},
 		Consumers: []Consumer{
-			withConsumerDefaults(Consumer{Name: "billing", Members: 2, Tags: "paid || created", Processing: Dist{Kind: DistExponential, A: 1000, Max: 1e6}}, "orders", 4),
-			withConsumerDefaults(Consumer{Name: "audit", Members: 1, Tags: "paid || created", Processing: Dist{Kind: DistFixed, A: 200}}, "orders", 20),
-			withConsumerDefaults(Consumer{Name: "all", Members: 1, Tags: "*", Processing: Dist{Kind: DistUniform, A: 0, B: 1000}}, "logs", 20),
+			withConsumerDefaults(Consumer{Name: "billing", Members: 2, Tags: "paid || created",
+				Processing: Dist{Kind: DistExponential, A: 1000, Max: 1e6}}, "orders", 4),
+			withConsumerDefaults(Consumer{Name: "audit", Members: 1, Tags: "paid || created", Processing: Dist{Kind: DistFixed, A: 200}},
+				"orders", 20),
+			withConsumerDefaults(Consumer{Name: "all", Members: 1, Tags: "*", Processing: Dist{Kind: DistUniform, A: 0, B: 1000}},
+				"logs", 20),
 		},
 		Phases: []Phase{
 			{Name: "start", Duration: s, Warmup: true, Arrivals: []Arrivals{constant("shop", 20)}},
@@ -168,7 +175,8 @@ func TestEverything(t *testing.T) {
 				{Producer: "shop", Process: Poisson, Rate: []RatePoint{{0, 20}, {2 * s, 20}, {2 * s, 40}}},
 				{Producer: "logger", Process: Constant, Rate: []RatePoint{{s, 2}, {3 * s, 2000}}},
 			}},
-			{Name: "ramp", Duration: 2 * s, Arrivals: []Arrivals{{Producer: "shop", Process: Constant, Rate: []RatePoint{{0, 0}, {2 * s, 2000}}}}},
+			{Name: "ramp", Duration: 2 * s,
+				Arrivals: []Arrivals{{Producer: "shop", Process: Constant, Rate: []RatePoint{{0, 0}, {2 * s, 2000}}}}},
 			{Name: "pause", Duration: s / 2},
 			{Name: "end", Duration: 60 * s, Drain: true},
 		},
@@ -207,7 +215,9 @@ func TestSet(t *testing.T) {
 		set        []string
 		want       func(p *Plan) bool
 	}{
-		{"shorthand becomes a mapping", tiny, []string{"phases.rush.arrivals.rate=5000/s"}, func(p *Plan) bool { return p.Phases[0].Arrivals[0].Rate[0].PerSecond == 5000 }},
+		{"shorthand becomes a mapping", tiny, []string{"phases.rush.arrivals.rate=5000/s"}, func(p *Plan) bool {
+			return p.Phases[0].Arrivals[0].Rate[0].PerSecond == 5000
+		}},
 		{"shorthand keeps its value", tiny, []string{"phases.rush.arrivals.process=poisson"}, func(p *Plan) bool {
 			a := p.Phases[0].Arrivals[0]
 			return a.Rate[0].PerSecond == 500 && a.Process == Poisson
@@ -216,11 +226,14 @@ func TestSet(t *testing.T) {
 			r := p.Phases[2].Arrivals[0].Rate
 			return len(r) == 1 && r[0].PerSecond == 14
 		}},
-		{"a ramp replaces a rate, part by part", tiny, []string{"phases.rush.arrivals.ramp.from=5/s", "phases.rush.arrivals.ramp.to=9/s"}, func(p *Plan) bool {
-			r := p.Phases[0].Arrivals[0].Rate
-			return len(r) == 2 && r[0].PerSecond == 5
+		{"a ramp replaces a rate, part by part", tiny,
+			[]string{"phases.rush.arrivals.ramp.from=5/s", "phases.rush.arrivals.ramp.to=9/s"}, func(p *Plan) bool {
+				r := p.Phases[0].Arrivals[0].Rate
+				return len(r) == 2 && r[0].PerSecond == 5
+			}},
+		{"a closed loop replaces a process", full, []string{"phases.calm.arrivals.shop.closedLoop=64"}, func(p *Plan) bool {
+			return p.Phases[1].Arrivals[0].Concurrency == 64
 		}},
-		{"a closed loop replaces a process", full, []string{"phases.calm.arrivals.shop.closedLoop=64"}, func(p *Plan) bool { return p.Phases[1].Arrivals[0].Concurrency == 64 }},
 		{"intensity", tiny, []string{"intensity=0.5"}, func(p *Plan) bool { return p.Phases[0].Arrivals[0].Rate[0].PerSecond == 250 }},
 		{"scale", tiny, []string{"scale=60"}, func(p *Plan) bool {
 			return p.Phases[0].Duration == 5*time.Minute && p.Phases[0].Arrivals[0].Rate[0].PerSecond == 500
@@ -230,23 +243,42 @@ func TestSet(t *testing.T) {
 		}},
 		{"seed", full, []string{"seed=7"}, func(p *Plan) bool { return p.Seed == 7 }},
 		{"missing section", tiny, []string{"limits.drops=5%"}, func(p *Plan) bool { return p.Limits.DropShare == .05 }},
-		{"size of the default group", tiny, []string{"producers.producer.size.value=2KiB"}, func(p *Plan) bool { return p.Producers[0].Size.A == 2048 }},
-		{"size written as a scalar", tiny + "producers: {p: {size: 1KiB}}\n", []string{"producers.p.size.value=2KiB"}, func(p *Plan) bool { return p.Producers[0].Size.A == 2048 }},
-		{"whole mapping", tiny, []string{"phases.rush.arrivals={ramp: {from: 1/s, to: 9/s}}"}, func(p *Plan) bool { return len(p.Phases[0].Arrivals[0].Rate) == 2 }},
+		{"size of the default group", tiny, []string{"producers.producer.size.value=2KiB"}, func(p *Plan) bool {
+			return p.Producers[0].Size.A == 2048
+		}},
+		{"size written as a scalar", tiny + "producers: {p: {size: 1KiB}}\n", []string{"producers.p.size.value=2KiB"},
+			func(p *Plan) bool { return p.Producers[0].Size.A == 2048 }},
+		{"whole mapping", tiny, []string{"phases.rush.arrivals={ramp: {from: 1/s, to: 9/s}}"}, func(p *Plan) bool {
+			return len(p.Phases[0].Arrivals[0].Rate) == 2
+		}},
 		{"null section", tiny + "limits:\n", []string{"limits.drops=5%"}, func(p *Plan) bool { return p.Limits.DropShare == .05 }},
 		{"element of a list", full, []string{"thresholds.0=lost <= 3"}, func(p *Plan) bool { return p.Thresholds[0].Value == 3 }},
-		{"new element of a list", full, []string{"thresholds.7=foreign == 0"}, func(p *Plan) bool { return p.Thresholds[7].Metric == "foreign" }},
-		{"first element of a list", tiny, []string{"thresholds.0=send.count > 3"}, func(p *Plan) bool { return p.Thresholds[0].Value == 3 }},
-		{"first event", tiny + "consumers: {c: }\n", []string{"phases.rush.events.0.pause={group: c, for: 1s}"}, func(p *Plan) bool { return p.Phases[0].Events[0].Pause.Group == "c" }},
-		{"group called like an operation", tiny + "consumers: {delivery: }\n", []string{"thresholds=[delivery.lost == 0]"}, func(p *Plan) bool { return p.Thresholds[0].Group == "delivery" }},
-		{"phase called like a fault", "phases: {kill: {duration: 5s, arrivals: 500/s, events: [{fault: {kill: broker-a}}]}}\n", []string{"thresholds=[kill.server < 5s, kill.send.p99 < 5s]"},
+		{"new element of a list", full, []string{"thresholds.7=foreign == 0"}, func(p *Plan) bool {
+			return p.Thresholds[7].Metric == "foreign"
+		}},
+		{"first element of a list", tiny, []string{"thresholds.0=send.count > 3"}, func(p *Plan) bool {
+			return p.Thresholds[0].Value == 3
+		}},
+		{"first event", tiny + "consumers: {c: }\n", []string{"phases.rush.events.0.pause={group: c, for: 1s}"}, func(p *Plan) bool {
+			return p.Phases[0].Events[0].Pause.Group == "c"
+		}},
+		{"group called like an operation", tiny + "consumers: {delivery: }\n", []string{"thresholds=[delivery.lost == 0]"},
+			func(p *Plan) bool { return p.Thresholds[0].Group == "delivery" }},
+		{"phase called like a fault", "phases: {kill: {duration: 5s, arrivals: 500/s, events: [{fault: {kill: broker-a}}]}}\n",
+			[]string{"thresholds=[kill.server < 5s, kill.send.p99 < 5s]"},
 			func(p *Plan) bool {
 				return p.Thresholds[0].Fault == "kill" && p.Thresholds[0].Phase == "" && p.Thresholds[1].Phase == "kill"
 			}},
-		{"step", full, []string{"phases.calm.arrivals.shop.steps.1=50/s"}, func(p *Plan) bool { return p.Phases[1].Arrivals[0].Rate[2].PerSecond == 100 }},
-		{"rate of a group written as a scalar", full, []string{"phases.start.arrivals.shop.process=poisson"}, func(p *Plan) bool { return p.Phases[0].Arrivals[0].Process == Poisson }},
+		{"step", full, []string{"phases.calm.arrivals.shop.steps.1=50/s"}, func(p *Plan) bool {
+			return p.Phases[1].Arrivals[0].Rate[2].PerSecond == 100
+		}},
+		{"rate of a group written as a scalar", full, []string{"phases.start.arrivals.shop.process=poisson"}, func(p *Plan) bool {
+			return p.Phases[0].Arrivals[0].Process == Poisson
+		}},
 		{"the last one wins", tiny, []string{"seed=2", "seed=3"}, func(p *Plan) bool { return p.Seed == 3 }},
-		{"value with an equals sign", full, []string{"thresholds.0=duplicated == 0"}, func(p *Plan) bool { return p.Thresholds[0].Metric == "duplicated" }},
+		{"value with an equals sign", full, []string{"thresholds.0=duplicated == 0"}, func(p *Plan) bool {
+			return p.Thresholds[0].Metric == "duplicated"
+		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -312,8 +344,10 @@ func TestLibrary(t *testing.T) {
 		}
 	}
 	want := []string{
-		"backlog.yaml", "catchup.yaml", "chaos.yaml", "delay.yaml", "drill.yaml", "failover.yaml", "fanout.yaml", "flashsale-pressure.yaml", "flashsale.yaml", "mixed.yaml", "orderstream.yaml",
-		"pop.yaml", "power-cut.yaml", "quick.yaml", "request.yaml", "retry.yaml", "rewind.yaml", "smoke.yaml", "soak.yaml", "steady.yaml", "transaction.yaml",
+		"backlog.yaml", "catchup.yaml", "chaos.yaml", "delay.yaml", "drill.yaml", "failover.yaml", "fanout.yaml",
+		"flashsale-pressure.yaml", "flashsale.yaml", "mixed.yaml", "orderstream.yaml",
+		"pop.yaml", "power-cut.yaml", "quick.yaml", "request.yaml", "retry.yaml", "rewind.yaml", "smoke.yaml", "soak.yaml",
+		"steady.yaml", "transaction.yaml",
 	}
 	if diff := cmp.Diff(want, names); diff != "" {
 		t.Error(diff)
@@ -337,7 +371,8 @@ func TestFlashSale(t *testing.T) {
 	if d := p.Duration(); d > 80*time.Second || d < 55*time.Second {
 		t.Errorf("takes up to %s: with start and report that is not under 90 s", d)
 	}
-	if len(p.Consumers) != 2 || p.Consumers[0].Processing.A == 0 || p.Consumers[1].Tags == "*" || p.Producers[0].Keys.Kind != KeyZipf {
+	if len(p.Consumers) != 2 || p.Consumers[0].Processing.A == 0 || p.Consumers[1].Tags == "*" ||
+		p.Producers[0].Keys.Kind != KeyZipf {
 		t.Errorf("the plan lost what it is to show: %+v", p)
 	}
 }
@@ -393,7 +428,8 @@ func TestDirectoryIsRejected(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "sales"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Load("sales", Options{Dir: dir}); err == nil || err.Error() != "`sales` is a directory: name a workload file in it" {
+	if _, err := Load("sales", Options{Dir: dir}); err == nil ||
+		err.Error() != "`sales` is a directory: name a workload file in it" {
 		t.Error(err)
 	}
 }
@@ -439,7 +475,8 @@ func TestErrorsAsJSON(t *testing.T) {
 		t.Fatal(jerr)
 	}
 	want := `{"file":"x.yaml","errors":[{"file":"x.yaml","line":2,"column":20,"width":1,"path":"phases.rush.duration","message":"a time needs a unit: ` + "`5`" + `","suggestion":"did you mean ` + "`5s`" + `?","excerpt":"  rush: {duration: 5, arrivals: 1/s}"},` +
-		`{"file":"x.yaml","set":"sede=…","line":0,"column":7,"width":4,"path":"sede","message":"unknown key ` + "`sede`" + ` in the workload","suggestion":"did you mean ` + "`seed`" + `?","excerpt":"--set sede=…"}]}`
+		`{"file":"x.yaml","set":"sede=…","line":0,"column":7,"width":4,"path":"sede","message":"unknown key ` + "`sede`" +
+		` in the workload","suggestion":"did you mean ` + "`seed`" + `?","excerpt":"--set sede=…"}]}`
 	if diff := cmp.Diff(want, string(b)); diff != "" {
 		t.Error(diff)
 	}
@@ -497,11 +534,12 @@ The run is invalid when the generator is more than 5ms late (p99) or drops more 
 func TestTolerated(t *testing.T) {
 	t.Parallel()
 	for name, text := range map[string]string{
-		"Windows line ends":       strings.ReplaceAll("# a\nphases:\n  rush:\n    duration: 5s\n    arrivals: 500/s\n", "\n", "\r\n"),
-		"document start":          "# a comment\n\n---\n" + tiny,
-		"document end":            tiny + "...\n",
-		"no line end at the end":  strings.TrimSuffix(tiny, "\n"),
-		"comments everywhere":     "# a\nphases: # b\n  # c\n  rush: # d\n    duration: 5s # e\n    # f\n    arrivals: {rate: 500/s} # g\n# h",
+		"Windows line ends":      strings.ReplaceAll("# a\nphases:\n  rush:\n    duration: 5s\n    arrivals: 500/s\n", "\n", "\r\n"),
+		"document start":         "# a comment\n\n---\n" + tiny,
+		"document end":           tiny + "...\n",
+		"no line end at the end": strings.TrimSuffix(tiny, "\n"),
+		"comments everywhere": "# a\nphases: # b\n  # c\n  rush: # d\n    duration: 5s # e\n    # f\n" +
+			"    arrivals: {rate: 500/s} # g\n# h",
 		"flow over lines":         "phases: {\n  rush: {duration: 5s,\n    arrivals: {rate: 500/s,\n      process: constant}},\n}\n",
 		"quotes":                  "\"phases\":\n  'rush': {\"duration\": \"5s\", 'arrivals': '500/s'}\n",
 		"description over lines":  "description: \"one\n  two\"\n" + tiny,
@@ -536,7 +574,8 @@ func ownThresholds(p *Plan) (own []Threshold) {
 func TestAbortOnFailNeedsAnEarlyResult(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"acked >= 5", "send.count == 5", "receive.errorRate < 1%", "disappeared == 0"} {
-		_, err := Parse("x.yaml", []byte(tiny), []string{"consumers={c: {}}", "thresholds=[{abortOnFail: true, threshold: " + text + "}]"})
+		_, err := Parse("x.yaml", []byte(tiny),
+			[]string{"consumers={c: {}}", "thresholds=[{abortOnFail: true, threshold: " + text + "}]"})
 		if err == nil || !strings.Contains(err.Error(), "only at the end") {
 			t.Errorf("%s: %v", text, err)
 		}

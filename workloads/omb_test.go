@@ -40,7 +40,9 @@ phases:
 `
 
 // sameLoad compares plans without what describes their files.
-var sameLoad = cmp.Options{cmpopts.IgnoreFields(Plan{}, "File", "Text", "SHA256", "Set", "Notes", "SearchFrom"), cmpopts.IgnoreFields(Content{}, "Path")}
+var sameLoad = cmp.Options{
+	cmpopts.IgnoreFields(Plan{}, "File", "Text", "SHA256", "Set", "Notes", "SearchFrom"), cmpopts.IgnoreFields(Content{}, "Path"),
+}
 
 func writeTestFile(t *testing.T, path, text string) string {
 	t.Helper()
@@ -64,7 +66,8 @@ func TestOMBTranslation(t *testing.T) {
 	}{
 		{},
 		{before: "\ufeff%YAML 1.1\n---\n", after: "---\nproducerRate: 1\n"},
-		{after: "producerRate: &rate !!int 7_000\ntopics: \"3\"\nmessageSize: 2e2\npartitionsPerTopic: 0xC\nuseRandomizedPayloads: True\n"},
+		{after: "producerRate: &rate !!int 7_000\ntopics: \"3\"\nmessageSize: 2e2\npartitionsPerTopic: 0xC\n" +
+			"useRandomizedPayloads: True\n"},
 		{after: "name: 3 topics /\n  12 partitions, ${not a variable}\r\npayloadFile: null\r\nwarmupDurationMinutes:\r\n"},
 		{after: "testDurationMinutes: 2.9\n", note: "counts as 2"},
 		{after: "producerRat: 5\nother: {a: [1]}\n", note: "did you mean `producerRate`"},
@@ -117,7 +120,8 @@ func TestOMBPayloadFile(t *testing.T) {
 	for range 2 {
 		dir := t.TempDir()
 		writeTestFile(t, filepath.Join(dir, "payload", "own.data"), body)
-		file := writeTestFile(t, filepath.Join(dir, "workloads", "w.yaml"), ombSample+"useRandomizedPayloads: no\npayloadFile: payload/own.data\n")
+		file := writeTestFile(t, filepath.Join(dir, "workloads", "w.yaml"),
+			ombSample+"useRandomizedPayloads: no\npayloadFile: payload/own.data\n")
 		text, err := Import(file, Options{})
 		if err != nil {
 			t.Fatal(err)
@@ -133,7 +137,8 @@ func TestOMBPayloadFile(t *testing.T) {
 				hashes[p.SHA256] = true
 			}
 		}
-		if _, err := Load(file, Options{Set: []string{"messageSize=100"}}); err == nil || !strings.Contains(err.Error(), "has 200 bytes") {
+		if _, err := Load(file, Options{Set: []string{"messageSize=100"}}); err == nil ||
+			!strings.Contains(err.Error(), "has 200 bytes") {
 			t.Errorf("a payload of another size: %v", err)
 		}
 	}
@@ -163,14 +168,17 @@ func TestOMBErrors(t *testing.T) {
 	} {
 		_, err := Parse("w.yaml", []byte(ombSample+last), nil)
 		all, _ := errors.AsType[*Errors](err)
-		if all == nil || len(all.List) != 1 || all.List[0].Line != strings.Count(ombSample+last, "\n")+1 || !strings.Contains(err.Error(), want) {
+		if all == nil || len(all.List) != 1 || all.List[0].Line != strings.Count(ombSample+last, "\n")+1 ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: want one error with %q in the last line, got %v", last, want, err)
 		}
 	}
-	if _, err := Parse("w.yaml", []byte(ombSample), []string{"producerRat=5"}); err == nil || !strings.Contains(err.Error(), "`producerRate`?") {
+	if _, err := Parse("w.yaml", []byte(ombSample), []string{"producerRat=5"}); err == nil ||
+		!strings.Contains(err.Error(), "`producerRate`?") {
 		t.Errorf("a misspelt --set: %v", err)
 	}
-	if _, err := Parse("w.yaml", []byte("producerRate: 5\n"), nil); err == nil || !strings.Contains(err.Error(), "has no `messageSize`") {
+	if _, err := Parse("w.yaml", []byte("producerRate: 5\n"), nil); err == nil ||
+		!strings.Contains(err.Error(), "has no `messageSize`") {
 		t.Errorf("a missing key: %v", err)
 	}
 	if _, err := Import("smoke", Options{}); err == nil || !strings.Contains(err.Error(), "is not a workload of") {

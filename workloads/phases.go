@@ -69,7 +69,8 @@ func (d *decoder) readPhase(name, path string, n *node) Phase {
 		p.Duration = d.drainTime(o.duration("duration", defaultDrain, time.Millisecond, maxPhase))
 	} else if !o.has("duration") && !o.has("messages") && hasTrace(o.fields["arrivals"]) {
 		p.Duration = max(d.lengthOfTraces(o), time.Millisecond)
-	} else if (o.has("duration") || !o.has("messages")) && o.required("duration", i18n.Sprintf("for example `duration: 30s`")) != nil {
+	} else if (o.has("duration") || !o.has("messages")) &&
+		o.required("duration", i18n.Sprintf("for example `duration: 30s`")) != nil {
 		p.Duration = max(d.scaled(o.duration("duration", time.Second, time.Millisecond, maxPhase)), time.Millisecond)
 	}
 	switch {

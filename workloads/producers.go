@@ -55,7 +55,8 @@ func (d *decoder) readProducer(name, path string, n *node) Producer {
 	}
 	p.CompressFrom = int(o.quantity("compressFrom", sizes, 0, MinSize, MaxSize))
 	if o.has("compressFrom") && p.Compression == "" {
-		o.reject("compressFrom", i18n.Sprintf("`compressFrom` needs an algorithm"), i18n.Sprintf("write `compression: zlib`, or leave it out"))
+		o.reject("compressFrom", i18n.Sprintf("`compressFrom` needs an algorithm"),
+			i18n.Sprintf("write `compression: zlib`, or leave it out"))
 	}
 	d.applyDefaults(o, &p)
 	d.checkCompatible(o, &p)
@@ -92,8 +93,9 @@ func (d *decoder) checkCompatible(o *object, p *Producer) {
 			i18n.Sprintf("write `keys`, for example `keys: uniform`"))
 	}
 	set := map[string]bool{
-		"batch": p.SendsBatches(), "oneWay": p.OneWay, "ordered": p.Ordered, "request": p.Request, "transaction": p.Transaction.Enabled(),
-		"delay": p.Delay.enabled(), "compression": p.Compression != "", "priority": p.Priority != nil,
+		"batch": p.SendsBatches(), "oneWay": p.OneWay, "ordered": p.Ordered, "request": p.Request,
+		"transaction": p.Transaction.Enabled(),
+		"delay":       p.Delay.enabled(), "compression": p.Compression != "", "priority": p.Priority != nil,
 	}
 	for _, c := range []struct {
 		key, with string
@@ -289,7 +291,8 @@ func (d *decoder) readWeight(e entry, path string, what i18n.Message) float64 {
 var propertyName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]{0,63}$`)
 
 // systemProperties are the message properties that RocketMQ reserves (Java: MessageConst).
-var systemProperties = strings.Fields(`KEYS TAGS WAIT DELAY RETRY_TOPIC REAL_TOPIC REAL_QID TRAN_MSG PGROUP MIN_OFFSET MAX_OFFSET BUYER_ID
+var systemProperties = strings.Fields(
+	`KEYS TAGS WAIT DELAY RETRY_TOPIC REAL_TOPIC REAL_QID TRAN_MSG PGROUP MIN_OFFSET MAX_OFFSET BUYER_ID
 	ORIGIN_MESSAGE_ID TRANSFER_FLAG CORRECTION_FLAG MQ2_FLAG RECONSUME_TIME MSG_REGION TRACE_ON UNIQ_KEY EXTEND_UNIQ_INFO
 	MAX_RECONSUME_TIMES CONSUME_START_TIME INNER_NUM INNER_BASE INNER_MULTI_DISPATCH INNER_MULTI_QUEUE_OFFSET DUP_INFO
 	CHECK_IMMUNITY_TIME_IN_SECONDS TRANSACTION_PREPARED_QUEUE_OFFSET __transactionId__ TRANSACTION_CHECK_TIMES INSTANCE_ID
@@ -348,12 +351,15 @@ func (d *decoder) readProperty(f *object, key string, v *node) Property {
 	if v.Kind == mapNode && isDistribution(v) {
 		return Property{Name: key, Number: d.readDist(f, key, numbers, Dist{Kind: DistFixed}, 0, 1e15)}
 	}
-	values := d.readWeighted(v, f.pathTo(key), i18n.Sprintf("value"), i18n.Sprintf("for example `[cn, us]`"), func(value string, at span) {
-		if value == "" || len(value) > MaxPropertyValue || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r == 0x7f }) {
-			d.Report(at, f.pathTo(key), i18n.Sprintf("a property cannot have the value %s", quote(value)),
-				i18n.Sprintf("use one line of text, at most %d bytes", MaxPropertyValue))
-		}
-	})
+	values := d.readWeighted(v, f.pathTo(key), i18n.Sprintf("value"), i18n.Sprintf("for example `[cn, us]`"),
+		func(value string, at span) {
+			if value == "" || len(value) > MaxPropertyValue || strings.ContainsFunc(value, func(r rune) bool {
+				return r < ' ' || r == 0x7f
+			}) {
+				d.Report(at, f.pathTo(key), i18n.Sprintf("a property cannot have the value %s", quote(value)),
+					i18n.Sprintf("use one line of text, at most %d bytes", MaxPropertyValue))
+			}
+		})
 	if len(values) == 0 && d.ErrorCount() == 0 {
 		d.Report(v.At, f.pathTo(key), i18n.Sprintf("property %s has no value", quote(key)), i18n.Sprintf("for example `[cn, us]`"))
 	}

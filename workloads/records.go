@@ -75,9 +75,14 @@ func (d *decoder) adoptAttributes(o *object, p *Producer) {
 	for _, a := range []struct {
 		key string
 		has func(Record) bool
-	}{{"keys", hasKey}, {"tags", func(r Record) bool { return r.Tag != "" }}, {"properties", func(r Record) bool { return r.Properties != nil }}} {
+	}{
+		{"keys", hasKey}, {"tags", func(r Record) bool { return r.Tag != "" }}, {"properties", func(r Record) bool {
+			return r.Properties != nil
+		}},
+	} {
 		if o.has(a.key) && slices.ContainsFunc(records, a.has) {
-			o.reject(a.key, i18n.Sprintf("the messages in %s have their own %s", quote(p.Content.Path), quote(a.key)), i18n.Sprintf("leave it out"))
+			o.reject(a.key, i18n.Sprintf("the messages in %s have their own %s", quote(p.Content.Path), quote(a.key)),
+				i18n.Sprintf("leave it out"))
 		}
 	}
 	if !slices.ContainsFunc(records, hasKey) {
@@ -85,7 +90,8 @@ func (d *decoder) adoptAttributes(o *object, p *Producer) {
 	}
 	p.Keys = Keys{Kind: KeyRecorded}
 	if i := slices.IndexFunc(records, func(r Record) bool { return !hasKey(r) }); i >= 0 && p.Ordered {
-		o.reject("ordered", i18n.Sprintf("`ordered` needs a key in each message, and message %d of %s has none", i+1, quote(p.Content.Path)),
+		o.reject("ordered",
+			i18n.Sprintf("`ordered` needs a key in each message, and message %d of %s has none", i+1, quote(p.Content.Path)),
 			i18n.None)
 	}
 }
@@ -121,7 +127,8 @@ func tagsOf(records []Record) (tags []Tag) {
 	return tags
 }
 
-var errTooManyRecords = i18n.Errorf("it has more than %s messages or %d MiB; a part of it is enough", formatCount(maxRecords), MaxContentSize>>20)
+var errTooManyRecords = i18n.Errorf("it has more than %s messages or %d MiB; a part of it is enough",
+	formatCount(maxRecords), MaxContentSize>>20)
 
 // readDirectory returns the files of a directory in the order of their names. It leaves out subdirectories and hidden files,
 // and refuses links, because the user is told only which directory is sent.

@@ -15,8 +15,10 @@ func TestRecords(t *testing.T) {
 		files map[string]string
 		want  []Record
 	}{
-		"lines": {map[string]string{"in": "\ufeff{\"id\": 1} \r\n\n\xff\x00"}, []Record{{Body: []byte(`{"id": 1} `)}, {Body: []byte("\xff\x00")}}},
-		"files": {map[string]string{"in/b": "2\n", "in/a": "1", "in/.hidden": "3", "in/below/c": "4"}, []Record{{Body: []byte("1")}, {Body: []byte("2\n")}}},
+		"lines": {map[string]string{"in": "\ufeff{\"id\": 1} \r\n\n\xff\x00"},
+			[]Record{{Body: []byte(`{"id": 1} `)}, {Body: []byte("\xff\x00")}}},
+		"files": {map[string]string{"in/b": "2\n", "in/a": "1", "in/.hidden": "3", "in/below/c": "4"},
+			[]Record{{Body: []byte("1")}, {Body: []byte("2\n")}}},
 		"messages": {
 			map[string]string{"in": `{"key": "k", "tag": "已付", "properties": {"b": "2", "a": "1"}, "body": { "n": 1.0 }}
 {"body": "a\nb"}
@@ -36,7 +38,8 @@ func TestRecords(t *testing.T) {
 			size += float64(len(r.Body)) / float64(len(c.want))
 		}
 		g := p.Producers[0]
-		if diff := cmp.Diff(c.want, g.Content.Records); diff != "" || formatSize(g.Size.Mean()) != formatSize(size) || p.FilesSHA256 == "" {
+		if diff := cmp.Diff(c.want, g.Content.Records); diff != "" || formatSize(g.Size.Mean()) != formatSize(size) ||
+			p.FilesSHA256 == "" {
 			t.Errorf("%s: mean size %g, hash %q (-want +got):\n%s", kind, g.Size.Mean(), p.FilesSHA256, diff)
 		}
 	}
@@ -68,7 +71,8 @@ func TestVerbatimContentErrors(t *testing.T) {
 		{"compressFrom: 1KiB", "", "needs an algorithm"},
 	} {
 		_, err := parseWithFiles(t, "producers: {p: {"+c.producer+"}}\n"+tiny, map[string]string{"in": c.file})
-		if err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), "1 error") || strings.Contains(err.Error(), "hush") {
+		if err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), "1 error") ||
+			strings.Contains(err.Error(), "hush") {
 			t.Errorf("%s: got %v, want only %s", c.producer, err, c.want)
 		}
 	}

@@ -62,7 +62,9 @@ func TestPatternsArePortable(t *testing.T) {
 		t.Errorf("a class of Unicode: %s", Schema[i:i+40])
 	}
 	s := compiled(t)
-	for name, right := range map[string]bool{"rush": true, "高峰-2": true, "a_b": true, "a b": false, "-a": false, "a.b": false, "a^b": false} {
+	for name, right := range map[string]bool{
+		"rush": true, "高峰-2": true, "a_b": true, "a b": false, "-a": false, "a.b": false, "a^b": false,
+	} {
 		if _, err := validate(t, s, "phases: {"+name+": {duration: 1s, arrivals: 1/s}}"); right != (err == nil) {
 			t.Errorf("phase %q: %v", name, err)
 		}
@@ -72,7 +74,8 @@ func TestPatternsArePortable(t *testing.T) {
 // TestPatternExamples checks that the text which editors show for a pattern has an example that matches it.
 func TestPatternExamples(t *testing.T) {
 	t.Parallel()
-	said := regexp.MustCompile(`"pattern": ("[^"]*"), "patternErrorMessage": "[^"]* for example ([^"]*)"`).FindAllSubmatch(Schema, -1)
+	said := regexp.MustCompile(`"pattern": ("[^"]*"), "patternErrorMessage": "[^"]* for example ([^"]*)"`).FindAllSubmatch(Schema,
+		-1)
 	if len(said) < 5 {
 		t.Errorf("%d patterns have a message", len(said))
 	}
@@ -113,13 +116,17 @@ func TestSchemaAccepts(t *testing.T) {
 // beyondSchema are the errors of the transcript that a schema cannot detect, because they involve several
 // values or user-defined names.
 var beyondSchema = []string{
-	"intensity beyond bounds", "scale beyond bounds", "templates", "references", "no tags are sent", "unused", "whose arrivals", "points",
+	"intensity beyond bounds", "scale beyond bounds", "templates", "references", "no tags are sent", "unused",
+	"whose arrivals", "points",
 	"order of phases", "nothing to measure", "too many messages", "thresholds that cannot be judged", "thresholds without consumers",
-	"a base that is not there", "files without an end", "a circle", "a base that extends itself", "a chain too long", "a variable as base",
+	"a base that is not there", "files without an end", "a circle", "a base that extends itself", "a chain too long",
+	"a variable as base",
 	"what cannot go together", "events without consumers", "groups that never do anything", "parts of thresholds",
 	"too many queues", "too many queues for the clients", "a topic that a count has too",
-	"the members of a broadcast group stay", "samples of groups and windows", "windows of what is on its way", "figures of what is not there", "a variable that is no rate", "more pieces than fit",
-	"thresholds on times that are measured elsewhere", "counts that cannot be reached", "too many queues", "too many queues for the clients", "a topic that a count has too",
+	"the members of a broadcast group stay", "samples of groups and windows", "windows of what is on its way",
+	"figures of what is not there", "a variable that is no rate", "more pieces than fit",
+	"thresholds on times that are measured elsewhere", "counts that cannot be reached", "too many queues",
+	"too many queues for the clients", "a topic that a count has too",
 	"gaps that need probes", "gaps of faults", "gaps of faults that are not there", "a producer without a priority",
 	"batches by time of ordered messages", "one-way transactions", "one-way sends in a closed loop", "the latency of one-way sends",
 	"thresholds that need producers", "failing the messages of others", "gaps in a run with producers",
@@ -194,7 +201,8 @@ func TestSchemaRejectsEach(t *testing.T) {
 func TestSchemaDefaults(t *testing.T) {
 	t.Parallel()
 	around := map[string]string{
-		"":                      "producers: {p: {keys: uniform}}\nconsumers: {c: {tags: \"*\"}}\nphases: {rush: {duration: 5s, arrivals: 500/s}}\n%s",
+		"": "producers: {p: {keys: uniform}}\nconsumers: {c: {tags: \"*\"}}\n" +
+			"phases: {rush: {duration: 5s, arrivals: 500/s}}\n%s",
 		"topic":                 tiny + "topics: {rmqbench: {%s}}",
 		"producer":              tiny + "producers: {p: {%s}}",
 		"consumer":              tiny + "consumers: {c: {%s}}",

@@ -62,7 +62,8 @@ func (p *Plan) Summary() i18n.Message {
 	}
 	b.Printf("In total %s messages%s, about %s of bodies, %s; peak %s; seed %d.\n",
 		formatCount(messages), closedLoops, formatSize(bytes), length, top, p.Seed)
-	b.Printf("The run is invalid when the generator is more than %s late (p99) or drops more than %g%% of the messages while it is late.\n",
+	b.Printf("The run is invalid when the generator is more than %s late (p99) or drops more than %g%% of the messages "+
+		"while it is late.\n",
 		p.Limits.LatenessP99, p.Limits.DropShare*100)
 	return b.Message()
 }

@@ -76,7 +76,8 @@ func (s *Segment) parsePlaceholder(text string) error {
 	switch {
 	case s.Field == FieldRandom:
 		if !s.parseBounds(strings.Fields(arguments)) {
-			return i18n.Errorf("%s needs the lowest and the highest number, of at most 15 digits, as in `{{random 1 100}}` or `{{random 0.01 99.99}}`", quote(text))
+			return i18n.Errorf("%s needs the lowest and the highest number, of at most 15 digits, as in `{{random 1 100}}` or "+
+				"`{{random 0.01 99.99}}`", quote(text))
 		}
 	case s.Field == FieldChoice:
 		r := csv.NewReader(strings.NewReader(arguments))

@@ -406,7 +406,9 @@ func (s *subject) namesRunMetric(head string) bool {
 		last := results.LookupMetric(strings.TrimPrefix(s.text, head+"."))
 		return results.LookupMetric(s.text).Scope == results.OfRun && last.Scope != results.OfPhase
 	}
-	return slices.ContainsFunc(results.MetricNames(results.OfRun), func(name string) bool { return strings.HasPrefix(name, head+".") })
+	return slices.ContainsFunc(results.MetricNames(results.OfRun), func(name string) bool {
+		return strings.HasPrefix(name, head+".")
+	})
 }
 
 // splitGap parses the subject of a threshold on a failover gap. The word before the metric is always a kind of
@@ -416,7 +418,8 @@ func (s *subject) splitGap(before []string) bool {
 	example := "`" + append([]string{string(faults.Kill)}, before...)[len(before)] + "." + t.Metric + " <= 5s`"
 	switch {
 	case t.Def().Scope != results.OfFault:
-		return s.fail(t.Metric, i18n.Sprintf("a fault has no %s", quote(t.Metric)), didYouMean(t.Metric, results.MetricNames(results.OfFault)))
+		return s.fail(t.Metric, i18n.Sprintf("a fault has no %s", quote(t.Metric)),
+			didYouMean(t.Metric, results.MetricNames(results.OfFault)))
 	case len(before) == 0:
 		return s.fail(t.Metric, i18n.Sprintf("%s needs a kind of fault", quote(t.Metric)), i18n.Sprintf("for example %s", example))
 	case len(before) > 1 || s.inPhaseSection:
@@ -537,7 +540,8 @@ func (s *subject) checkMetric() bool {
 	scope := t.Def().Scope
 	switch known := scope == results.OfOperation; {
 	case t.ServiceTime && (!s.isProducerSide() || t.Broker != ""):
-		return s.fail(s.text, i18n.Sprintf("service time is measured for `send` and `reply` only, over all brokers together"), i18n.None)
+		return s.fail(s.text,
+			i18n.Sprintf("service time is measured for `send` and `reply` only, over all brokers together"), i18n.None)
 	case scope == results.OfPhase && t.Op != "":
 		return s.fail(t.Op, i18n.Sprintf("%s belongs to a phase, not to an operation", quote(t.Metric)),
 			i18n.Sprintf("write `%s.%s %s …`", cmp.Or(t.Phase, "drain"), t.Metric, t.Cmp))

@@ -60,7 +60,8 @@ func TestAtTheLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	for text, v := range map[string]float64{
-		"send.errorRate <= 0.7%": 7. / 1000, "send.errorRate <= 0.07%": 7. / 10_000, "send.max <= 8.03s": 8_030_000, "send.p99 <= 2.01ms": 2010,
+		"send.errorRate <= 0.7%": 7. / 1000, "send.errorRate <= 0.07%": 7. / 10_000, "send.max <= 8.03s": 8_030_000,
+		"send.p99 <= 2.01ms": 2010,
 		"send.rate >= 100/m": 100. / 60, "acked >= 123456789": 123_456_789,
 	} {
 		if limit, err := plan.ParseThreshold(text); err != nil || !limit.Holds(v) {

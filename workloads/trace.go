@@ -44,7 +44,9 @@ func (t parsedTrace) end() time.Duration {
 // hasTrace reports whether the arrivals of a phase, or those of one of its producer groups, come from a trace.
 func hasTrace(arrivals *node) bool {
 	return arrivals != nil &&
-		(arrivals.Get("trace") != nil || slices.ContainsFunc(arrivals.Entries, func(e entry) bool { return e.Value.Get("trace") != nil }))
+		(arrivals.Get("trace") != nil || slices.ContainsFunc(arrivals.Entries, func(e entry) bool {
+			return e.Value.Get("trace") != nil
+		}))
 }
 
 // lengthOfTraces returns the length of the longest trace of a phase. Errors are left to the caller.
@@ -93,7 +95,10 @@ func (d *decoder) readTraceSpec(n *node, path string, length time.Duration, a *A
 
 func (d *decoder) readTraceFile(o *object, length time.Duration) parsedTrace {
 	hint := i18n.Sprintf("for example `trace: {file: arrivals.csv, speed: 10}`")
-	opt := traceOptions{speed: o.quantity("speed", numbers, 1, 1e-6, 1e6), values: o.word("values", "", choices("trace", "values")...)}
+	opt := traceOptions{
+		speed:  o.quantity("speed", numbers, 1, 1e-6, 1e6),
+		values: o.word("values", "", choices("trace", "values")...),
+	}
 	opt.column, _ = o.text("column")
 	_, file := o.requiredText("file", hint)
 	if file == nil || d.HasErrorIn(o.path) {
@@ -112,7 +117,8 @@ func (d *decoder) readTraceFile(o *object, length time.Duration) parsedTrace {
 	case t.end() == 0 && length > 0:
 		d.Report(file.At, o.pathTo("file"), i18n.Sprintf("%s has no arrivals within the phase", quote(file.Text)), i18n.None)
 	case t.rate == nil && o.has("values"):
-		o.reject("values", i18n.Sprintf("%s has only times, and each is one arrival", quote(file.Text)), i18n.Sprintf("leave out `values`"))
+		o.reject("values", i18n.Sprintf("%s has only times, and each is one arrival", quote(file.Text)),
+			i18n.Sprintf("leave out `values`"))
 	}
 	return t
 }

@@ -21,7 +21,8 @@ func parseWithFiles(t *testing.T, text string, files map[string]string, set ...s
 // parseTrace parses a workload whose only phase replays a file.
 func parseTrace(t *testing.T, file, keys string, set ...string) (*Plan, error) {
 	t.Helper()
-	return parseWithFiles(t, "phases: {replay: {arrivals: {trace: {file: a.csv, "+keys+"}}}}", map[string]string{"a.csv": file}, set...)
+	return parseWithFiles(t, "phases: {replay: {arrivals: {trace: {file: a.csv, "+keys+"}}}}",
+		map[string]string{"a.csv": file}, set...)
 }
 
 func TestSingleArrivals(t *testing.T) {
@@ -38,7 +39,8 @@ func TestSingleArrivals(t *testing.T) {
 		{"quoted", "\"1\"\n", 1, []time.Duration{s}},
 		{"Unix seconds", "1700000000\n1700000001.5\n", 1, []time.Duration{0, 3 * s / 2}},
 		{"Unix milliseconds", "1700000000250\r\n1700000001500\r\n", 1, []time.Duration{0, 5 * s / 4}},
-		{"RFC 3339", "2026-01-02T03:04:05.5Z\n2026-01-02T04:04:07+01:00\n2026-01-02 03:04:08Z\n", 1, []time.Duration{0, 3 * s / 2, 5 * s / 2}},
+		{"RFC 3339", "2026-01-02T03:04:05.5Z\n2026-01-02T04:04:07+01:00\n2026-01-02 03:04:08Z\n", 1,
+			[]time.Duration{0, 3 * s / 2, 5 * s / 2}},
 		{"ten times as fast", "0\n10\n50\n99\n100\n", 10, []time.Duration{0, s, 5 * s, 9900 * time.Millisecond}},
 		{"slower", "0\n2\n6\n", .5, []time.Duration{0, 4 * s}},
 		{"the end does not belong to it", "9.999999999\n10\n", 1, []time.Duration{10*s - 1}},
@@ -62,16 +64,18 @@ func TestCurveFormats(t *testing.T) {
 	t.Parallel()
 	want := []RatePoint{{0, 500}, {time.Minute, 500}, {time.Minute, 1250.5}, {2 * time.Minute, 1250.5}}
 	for name, c := range map[string]struct{ file, keys string }{
-		"counts":              {"0,30000\n60,75030\n", "values: counts"},
-		"counts by heading":   {"time,count\n20:00,30000\n20:01,75030\n", ""},
-		"rates by heading":    {"time,rate\n120,500\n180,1250.5\n", ""},
-		"heading overridden":  {"time,rate\n0,30000\n60,75030\n", "values: counts"},
-		"tabs":                {"1700000000000\t5e2\n1700000060000\t1250.5\n", "values: rates"},
-		"decimal comma":       {"time;TPS\n2026/1/2 3:04;500\n2026/1/2 3:05;1.250,5\n", ""},
-		"Grafana":             {"\ufeff\"Time\",\"sum(x{a=\"\"b\"\",c=1})\"\r\n2026-01-02 03:04:00,500\r\n2026-01-02 03:05:00,\"1,250.5\"\r\n", "values: rates"},
+		"counts":             {"0,30000\n60,75030\n", "values: counts"},
+		"counts by heading":  {"time,count\n20:00,30000\n20:01,75030\n", ""},
+		"rates by heading":   {"time,rate\n120,500\n180,1250.5\n", ""},
+		"heading overridden": {"time,rate\n0,30000\n60,75030\n", "values: counts"},
+		"tabs":               {"1700000000000\t5e2\n1700000060000\t1250.5\n", "values: rates"},
+		"decimal comma":      {"time;TPS\n2026/1/2 3:04;500\n2026/1/2 3:05;1.250,5\n", ""},
+		"Grafana": {"\ufeff\"Time\",\"sum(x{a=\"\"b\"\",c=1})\"\r\n2026-01-02 03:04:00,500\r\n" +
+			"2026-01-02 03:05:00,\"1,250.5\"\r\n", "values: rates"},
 		"Grafana with units":  {"sep=,\n\"Time\",\"orders\"\n2026-01-02 03:04:00,500 req/s\n2026-01-02 03:05:00,1.2505K req/s\n", ""},
 		"one of many columns": {"Time,in,out\n0,1,500\n60,,1250.5\n", "values: rates, column: out"},
-		"Prometheus":          {fmt.Sprintf(prometheusResponse, `{"metric":{},"values":[[1700000000.5,"500"],[1700000060.5,"1250.5"]]}`), "values: rates"},
+		"Prometheus": {fmt.Sprintf(prometheusResponse,
+			`{"metric":{},"values":[[1700000000.5,"500"],[1700000060.5,"1250.5"]]}`), "values: rates"},
 	} {
 		p, err := parseTrace(t, c.file, c.keys)
 		if err != nil {
@@ -79,7 +83,8 @@ func TestCurveFormats(t *testing.T) {
 			continue
 		}
 		phase := p.Phases[0]
-		if diff := cmp.Diff(want, phase.Arrivals[0].Rate, cmpopts.EquateApprox(1e-12, 0)); diff != "" || phase.Duration != 2*time.Minute {
+		if diff := cmp.Diff(want, phase.Arrivals[0].Rate, cmpopts.EquateApprox(1e-12, 0)); diff != "" ||
+			phase.Duration != 2*time.Minute {
 			t.Errorf("%s: the phase takes %s (-want +got):\n%s", name, phase.Duration, diff)
 		}
 	}
@@ -105,7 +110,8 @@ func TestCurveIsScaled(t *testing.T) {
 			t.Fatal(err)
 		}
 		phase := p.Phases[0]
-		if n, peak := phase.Arrivals[0].Planned(phase.Duration), phase.Arrivals[0].Peak(); phase.Duration != c.length || n != c.messages || peak != c.peak {
+		if n, peak := phase.Arrivals[0].Planned(phase.Duration), phase.Arrivals[0].Peak(); phase.Duration != c.length ||
+			n != c.messages || peak != c.peak {
 			t.Errorf("%s: %g messages in %s, at most %g/s; want %+v", c.set, n, phase.Duration, peak, c)
 		}
 	}
@@ -145,7 +151,8 @@ func TestTraceErrors(t *testing.T) {
 		{"0,1\n1,1e999\n", rates, "line 2: `1e999` is neither"},
 		{"0,1\n1,\n2,1\n", rates, "line 2: the value is missing"},
 		{"0,1\n1\n", rates, "line 2: the value is missing"},
-		{"time,rate\n0,1\n15,1\n30,1\n\n90,1\n105,1\n", "", "line 6: there is a gap of 1m0s before it, and the other rows are 15s apart"},
+		{"time,rate\n0,1\n15,1\n30,1\n\n90,1\n105,1\n", "",
+			"line 6: there is a gap of 1m0s before it, and the other rows are 15s apart"},
 		{"0,1\n15,1\n10,1\n", rates, "line 3: `10` is before the time above it"},
 		{"0,1\n15,1\n15,1\n", rates, "line 3: its time is the same"},
 		{"0;1.200\n15;1.300\n", rates, "line 1: `1.200` may have a decimal mark or a thousands separator"},
@@ -162,7 +169,8 @@ func TestTraceErrors(t *testing.T) {
 		{"", "", "has no arrivals"},
 		{strings.Repeat("x", 70_000), "", "token too long"},
 	} {
-		if _, err := parseTrace(t, c.file, c.keys); err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), "1 error") {
+		if _, err := parseTrace(t, c.file, c.keys); err == nil || !strings.Contains(err.Error(), c.want) ||
+			!strings.Contains(err.Error(), "1 error") {
 			t.Errorf("%.40q: got %v, want only %s", c.file, err, c.want)
 		}
 	}
@@ -170,7 +178,8 @@ func TestTraceErrors(t *testing.T) {
 
 func TestRateInBytes(t *testing.T) {
 	t.Parallel()
-	p := parse(t, "producers: {a: {size: 2KB}, b: {size: 1KiB}}\nphases: {load: {duration: 1s, arrivals: {a: 20MB/s, b: {steps: [1MiB/s]}}}}")
+	p := parse(t,
+		"producers: {a: {size: 2KB}, b: {size: 1KiB}}\nphases: {load: {duration: 1s, arrivals: {a: 20MB/s, b: {steps: [1MiB/s]}}}}")
 	if a, b := p.Phases[0].Arrivals[0].Peak(), p.Phases[0].Arrivals[1].Peak(); a != 10_000 || b != 1024 {
 		t.Errorf("the rates are %g/s and %g/s", a, b)
 	}

@@ -242,7 +242,8 @@ func parseTraceValue(text string, decimalComma bool) (v float64, perSecond bool,
 		number := m[1]
 		switch {
 		case decimalComma && oneGroup.MatchString(number):
-			return 0, false, i18n.Errorf("%s may have a decimal mark or a thousands separator; export unformatted numbers, with commas between the columns",
+			return 0, false, i18n.Errorf(
+				"%s may have a decimal mark or a thousands separator; export unformatted numbers, with commas between the columns",
 				quote(text))
 		case decimalComma && strings.Contains(number, ","):
 			whole, fraction, _ := strings.Cut(number, ",")

@@ -67,7 +67,8 @@ func (v *resolver) declare(n *node) {
 		v.values[e.Key] = e.Value
 		switch {
 		case secret.IsName(e.Key):
-			v.d.Report(e.At, path, i18n.Sprintf("variable %s is named like a secret, but variables are saved with the results", quote(e.Key)),
+			v.d.Report(e.At, path,
+				i18n.Sprintf("variable %s is named like a secret, but variables are saved with the results", quote(e.Key)),
 				i18n.Sprintf("put a secret into a profile, or rename the variable"))
 		case e.Value.Kind != scalarNode:
 			v.d.Report(e.At, path, i18n.Sprintf("variable %s must be a single value, found %s", quote(e.Key), e.Value.Describe()),
@@ -135,7 +136,8 @@ func (v *resolver) value(n *node, path, ref string) string {
 		v.reportUnknown(n, path, name)
 		return ""
 	case slices.Contains(v.stack, name):
-		v.fail(n, path, i18n.Sprintf("variable %s refers to itself", quote(name)), i18n.Sprintf("give it a value without that reference"))
+		v.fail(n, path, i18n.Sprintf("variable %s refers to itself", quote(name)),
+			i18n.Sprintf("give it a value without that reference"))
 		return ""
 	}
 	v.stack = append(v.stack, name)

@@ -47,7 +47,8 @@ thresholds: [lost == 0]
 				t.Errorf("consumers warm up as %+v", c)
 			}
 		}
-		if plan.Consumers[0].Members != 0 || len(plan.Phases) < 3 || plan.Phases[0].Arrivals[0].Rate[0].PerSecond != 100*plan.Intensity {
+		if plan.Consumers[0].Members != 0 || len(plan.Phases) < 3 ||
+			plan.Phases[0].Arrivals[0].Rate[0].PerSecond != 100*plan.Intensity {
 			t.Error("the plan itself has changed")
 		}
 	}

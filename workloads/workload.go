@@ -106,7 +106,8 @@ func (d *decoder) readWorkload(root *node) {
 	d.readThresholds(o)
 }
 
-// ReduceName reduces a text to the characters and the length that the names of topics, groups and tags may have. The result may be empty.
+// ReduceName reduces a text to the characters and the length that the names of topics, groups and tags may have. The
+// result may be empty.
 func ReduceName(text string) string {
 	name := strings.Trim(strings.Map(func(r rune) rune {
 		if r < 128 && plainName.MatchString("x"+string(r)) {
@@ -132,7 +133,8 @@ func IsPropertyName(name string) bool {
 func (d *decoder) checkName(name string, at span, path string, what i18n.Message, form *regexp.Regexp) {
 	// The patterns do not bound the length, because \pL{64} takes 3 MB when compiled.
 	if utf8.RuneCountInString(name) > maxName || !form.MatchString(name) {
-		d.Report(at, path, i18n.Sprintf("%s cannot be %s", what, quote(name)), i18n.Sprintf("use letters, digits, `-` and `_`, at most 64"))
+		d.Report(at, path, i18n.Sprintf("%s cannot be %s", what, quote(name)),
+			i18n.Sprintf("use letters, digits, `-` and `_`, at most 64"))
 	} else if form == plainName && systemName.MatchString(name) {
 		d.Report(at, path, i18n.Sprintf("the name %s is reserved by RocketMQ", quote(name)), i18n.Sprintf("choose another"))
 	}
@@ -158,7 +160,8 @@ func (d *decoder) readGroupTopic(o *object) string {
 	if !o.has("topic") && len(d.topicNames) == 1 {
 		return d.topicNames[0]
 	}
-	if (d.topicsBroken && !o.has("topic")) || o.required("topic", i18n.Sprintf("there are several topics; %s", oneOf(d.topicNames))) == nil {
+	if (d.topicsBroken && !o.has("topic")) ||
+		o.required("topic", i18n.Sprintf("there are several topics; %s", oneOf(d.topicNames))) == nil {
 		return ""
 	}
 	name, n := o.text("topic")

@@ -51,8 +51,18 @@ var userCommands = []command{
 		}),
 		run: putUserCommand("update", admin.Client.UpdateUser),
 	},
-	{name: "deleteUser", summary: "delete a user with the access control list", flags: slices.Concat(brokerOrAllFlags, flags{usernameFlag}), run: deleteUser},
-	{name: "getUser", summary: "show a user, with the password", flags: slices.Concat(brokerOrMastersFlags, flags{{"u", "username", "name of the user", 0}}), run: getUser},
+	{
+		name:    "deleteUser",
+		summary: "delete a user with the access control list",
+		flags:   slices.Concat(brokerOrAllFlags, flags{usernameFlag}),
+		run:     deleteUser,
+	},
+	{
+		name:    "getUser",
+		summary: "show a user, with the password",
+		flags:   slices.Concat(brokerOrMastersFlags, flags{{"u", "username", "name of the user", 0}}),
+		run:     getUser,
+	},
 	{
 		name:    "listUser",
 		summary: "show users, with their passwords",
@@ -69,8 +79,18 @@ var userCommands = []command{
 		}),
 		run: copyUser,
 	},
-	{name: "createAcl", summary: "add entries to the access control list of a user", flags: aclFlags, run: putACLCommand("create", admin.Client.CreateACL)},
-	{name: "updateAcl", summary: "replace the entries of a user for these resources", flags: aclFlags, run: putACLCommand("update", admin.Client.UpdateACL)},
+	{
+		name:    "createAcl",
+		summary: "add entries to the access control list of a user",
+		flags:   aclFlags,
+		run:     putACLCommand("create", admin.Client.CreateACL),
+	},
+	{
+		name:    "updateAcl",
+		summary: "replace the entries of a user for these resources",
+		flags:   aclFlags,
+		run:     putACLCommand("update", admin.Client.UpdateACL),
+	},
 	{
 		name:    "deleteAcl",
 		summary: "delete the access control list of a user, or its entries for some resources",
@@ -79,7 +99,12 @@ var userCommands = []command{
 		}),
 		run: deleteACL,
 	},
-	{name: "getAcl", summary: "show the access control list of a user", flags: slices.Concat(brokerOrMastersFlags, flags{{"s", "subject", "the user, as User:NAME", 0}}), run: getACL},
+	{
+		name:    "getAcl",
+		summary: "show the access control list of a user",
+		flags:   slices.Concat(brokerOrMastersFlags, flags{{"s", "subject", "the user, as User:NAME", 0}}),
+		run:     getACL,
+	},
 	{
 		name:    "listAcl",
 		summary: "show access control lists",
@@ -138,7 +163,12 @@ func putUserCommand(verb string, put func(admin.Client, context.Context, *protoc
 		if err := cmp.Or(c.checkChoices("t", "Super", "Normal"), c.checkChoices("s", "enable", "disable")); err != nil {
 			return err
 		}
-		user := protocol.UserInfo{Username: c.options["u"], Password: c.options["p"], UserType: c.options["t"], UserStatus: c.options["s"]}
+		user := protocol.UserInfo{
+			Username:   c.options["u"],
+			Password:   c.options["p"],
+			UserType:   c.options["t"],
+			UserStatus: c.options["s"],
+		}
 		return c.forTargets(true, func(addr string) error {
 			return c.confirm(put(c.node(addr), c.ctx, &user), "%s user to %s success.\n", verb, addr)
 		})

@@ -21,9 +21,11 @@ func TestUsers(t *testing.T) {
 		{"updateUser -b FIRST -u ann", 2, `give -p or -t or -s`},
 		{"updateUser -b FIRST -u ann -s disabled", 2, `-s disabled: want enable, disable`},
 		{"createUser -b FIRST -u eve -p secret -t Root", 2, `-t Root: want Super, Normal`},
-		{"getUser -b FIRST -u ann", 0, `^#UserName {9}#Password {15}#UserType {15}#UserStatus {11}\nann {15}secret {18}Super {19}null {18}\n$`},
+		{"getUser -b FIRST -u ann", 0,
+			`^#UserName {9}#Password {15}#UserType {15}#UserStatus {11}\nann {15}secret {18}Super {19}null {18}\n$`},
 		{"getUser -b FIRST -u eve", 0, `^$`},
-		{"copyUser -f FIRST -t SECOND -u bob,eve", 1, exactly("copy user of bob from FIRST to SECOND success.\nmqadmin: FIRST has no user eve\n")},
+		{"copyUser -f FIRST -t SECOND -u bob,eve", 1,
+			exactly("copy user of bob from FIRST to SECOND success.\nmqadmin: FIRST has no user eve\n")},
 		{"listUser -b SECOND", 0, `^#UserName .*\nbob {15}hidden {18}null {20}null {18}\n$`},
 		{"copyUser -f FIRST -t SECOND", 0, `^copy user of ann .*\ncopy user of bob .*\n$`},
 		{"updateUser -b SECOND -u bob -s disable", 0, exactly("update user to SECOND success.\n")},
@@ -31,7 +33,8 @@ func TestUsers(t *testing.T) {
 		{"deleteUser -b SECOND -u ann", 0, exactly("delete user to SECOND success.\n")},
 		{"listUser -b SECOND", 0, `^#UserName .*\nbob {15}null {20}null {20}disable {15}\n$`},
 
-		{"createAcl -b FIRST -s User:bob -r Topic:a,Group:b* -a Pub,Sub -d Allow -i 10.0.0.0/8", 0, exactly("create acl to FIRST success.\n")},
+		{"createAcl -b FIRST -s User:bob -r Topic:a,Group:b* -a Pub,Sub -d Allow -i 10.0.0.0/8", 0,
+			exactly("create acl to FIRST success.\n")},
 		{"getAcl -b FIRST -s User:bob", 0, `^#Subject {10}#PolicyType  #Resource {15}#Actions {14}#SourceIp {17}#Decision \n` +
 			`User:bob {10}null {8}Topic:a {17}\[Pub, Sub\] {12}\[10\.0\.0\.0/8\] {14}Allow {5}\nUser:bob +null +Group:b\* .*\n$`},
 		{"createAcl -b FIRST -s User:bob -r Topic:a -a Pub,Read -d Deny", 2, `-a Read: want Pub, Sub, `},
@@ -41,13 +44,18 @@ func TestUsers(t *testing.T) {
 		{"listAcl -b SECOND", 0, `^#Subject .*\nUser:bob {10}null {8}\* {23}\[All\] {17}null {22}Deny {6}\n$`},
 		{"deleteAcl -b SECOND -s User:bob -r Topic:a,bob", 2, `-r Topic:a,bob: want Topic:NAME`},
 		{"deleteAcl -b SECOND -s User:bob -r ,", 2, `want Topic:NAME`},
-		{"deleteAcl -b FIRST -s User:bob -r Topic:a,group:b*", 1, `^delete acl to FIRST success.\nmqadmin: FIRST has no entry for group:b\* `}, // the fake has deleted everything
+		// the fake has deleted everything
+		{"deleteAcl -b FIRST -s User:bob -r Topic:a,group:b*", 1,
+			`^delete acl to FIRST success.\nmqadmin: FIRST has no entry for group:b\* `},
 		{"deleteAcl -b SECOND -s User:bob", 0, exactly("delete acl to SECOND success.\n")},
 		{"getAcl -b SECOND -s User:bob", 0, `^$`},
 
-		{"updateAclConfig -b FIRST -a key -s secret -t a=DENY,b=SUB", 0, exactly("create or update plain access config to FIRST success.\n" +
-			"PlainAccessConfig{accessKey='key', whiteRemoteAddress='null', admin=false, defaultTopicPerm='null', defaultGroupPerm='null', topicPerms=[a=DENY, b=SUB], groupPerms=null}")},
-		{"deleteAccessConfig -b FIRST -a key", 0, exactly("delete plain access config account from FIRST success.\naccount's accessKey is:key")},
+		{"updateAclConfig -b FIRST -a key -s secret -t a=DENY,b=SUB", 0,
+			exactly("create or update plain access config to FIRST success.\n" +
+				"PlainAccessConfig{accessKey='key', whiteRemoteAddress='null', admin=false, defaultTopicPerm='null', " +
+				"defaultGroupPerm='null', topicPerms=[a=DENY, b=SUB], groupPerms=null}")},
+		{"deleteAccessConfig -b FIRST -a key", 0,
+			exactly("delete plain access config account from FIRST success.\naccount's accessKey is:key")},
 		{"updateGlobalWhiteAddr -b FIRST -g 10.10.103.*", 0, exactly("update global white remote addresses to FIRST success.\n")},
 	})
 }
@@ -67,8 +75,10 @@ func fakeAuthBroker(t *testing.T) string {
 		key                             string
 		create, update, drop, get, list protocol.RequestCode
 	}{
-		{"username", protocol.CodeAuthCreateUser, protocol.CodeAuthUpdateUser, protocol.CodeAuthDeleteUser, protocol.CodeAuthGetUser, protocol.CodeAuthListUser},
-		{"subject", protocol.CodeAuthCreateACL, protocol.CodeAuthUpdateACL, protocol.CodeAuthDeleteACL, protocol.CodeAuthGetACL, protocol.CodeAuthListACL},
+		{"username", protocol.CodeAuthCreateUser, protocol.CodeAuthUpdateUser, protocol.CodeAuthDeleteUser,
+			protocol.CodeAuthGetUser, protocol.CodeAuthListUser},
+		{"subject", protocol.CodeAuthCreateACL, protocol.CodeAuthUpdateACL, protocol.CodeAuthDeleteACL,
+			protocol.CodeAuthGetACL, protocol.CodeAuthListACL},
 	} {
 		kept := map[string][]byte{}
 		handle := func(code protocol.RequestCode, result func(key string, body []byte) []byte) {
@@ -100,7 +110,9 @@ func fakeAuthBroker(t *testing.T) string {
 			return slices.Concat([]byte("["), bytes.Join(all, []byte(",")), []byte("]"))
 		})
 	}
-	for _, code := range []protocol.RequestCode{protocol.CodeUpdateAndCreateACLConfig, protocol.CodeDeleteACLConfig, protocol.CodeUpdateGlobalWhiteAddrsConfig} {
+	for _, code := range []protocol.RequestCode{
+		protocol.CodeUpdateAndCreateACLConfig, protocol.CodeDeleteACLConfig, protocol.CodeUpdateGlobalWhiteAddrsConfig,
+	} {
 		s.Handle(code, func(r *remoting.Request) { r.Reply(r.Response()) })
 	}
 	addr, err := s.Listen("127.0.0.1:0")

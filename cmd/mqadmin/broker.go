@@ -53,9 +53,24 @@ var brokerCommands = []command{
 		},
 		run: sendMsgStatus,
 	},
-	{name: "cleanExpiredCQ", summary: "delete consume queues whose messages are all gone", flags: optionalTargetFlags, run: cleanCommand(protocol.CodeCleanExpiredConsumeQueue)},
-	{name: "deleteExpiredCommitLog", summary: "delete expired files of the commit log now", flags: optionalTargetFlags, run: cleanCommand(protocol.CodeDeleteExpiredCommitLog)},
-	{name: "cleanUnusedTopic", summary: "delete the queues of topics that do not exist any more", flags: optionalTargetFlags, run: cleanCommand(protocol.CodeCleanUnusedTopic)},
+	{
+		name:    "cleanExpiredCQ",
+		summary: "delete consume queues whose messages are all gone",
+		flags:   optionalTargetFlags,
+		run:     cleanCommand(protocol.CodeCleanExpiredConsumeQueue),
+	},
+	{
+		name:    "deleteExpiredCommitLog",
+		summary: "delete expired files of the commit log now",
+		flags:   optionalTargetFlags,
+		run:     cleanCommand(protocol.CodeDeleteExpiredCommitLog),
+	},
+	{
+		name:    "cleanUnusedTopic",
+		summary: "delete the queues of topics that do not exist any more",
+		flags:   optionalTargetFlags,
+		run:     cleanCommand(protocol.CodeCleanUnusedTopic),
+	},
 	{
 		name:    "resetMasterFlushOffset",
 		summary: "set the offset up to which a slave considers its master flushed",
@@ -75,7 +90,12 @@ var brokerCommands = []command{
 		},
 		run: getBrokerEpoch,
 	},
-	{name: "getColdDataFlowCtrInfo", summary: "show the cold data reads of groups, and their limits", flags: brokerOrClusterFlags, run: getColdReads},
+	{
+		name:    "getColdDataFlowCtrInfo",
+		summary: "show the cold data reads of groups, and their limits",
+		flags:   brokerOrClusterFlags,
+		run:     getColdReads,
+	},
 	{
 		name:    "updateColdDataFlowCtrGroupConfig",
 		summary: "limit the cold data reads of a group",
@@ -84,7 +104,12 @@ var brokerCommands = []command{
 		}),
 		run: limitColdReads,
 	},
-	{name: "removeColdDataFlowCtrGroupConfig", summary: "remove the limit on the cold data reads of a group", flags: slices.Concat(brokerOrClusterFlags, flags{consumerGroupFlag}), run: unlimitColdReads},
+	{
+		name:    "removeColdDataFlowCtrGroupConfig",
+		summary: "remove the limit on the cold data reads of a group",
+		flags:   slices.Concat(brokerOrClusterFlags, flags{consumerGroupFlag}),
+		run:     unlimitColdReads,
+	},
 	{
 		name:    "setCommitLogReadAheadMode",
 		summary: "set the read-ahead mode of the commit log",
@@ -204,7 +229,8 @@ func (c *invocation) printEpochs(r replica) error {
 	if err != nil {
 		return err
 	}
-	c.printf("\n#clusterName\t%s\n#brokerName\t%s\n#brokerAddr\t%s\n#brokerId\t%d", log.ClusterName, log.BrokerName, r.addr, log.BrokerID)
+	c.printf("\n#clusterName\t%s\n#brokerName\t%s\n#brokerAddr\t%s\n#brokerId\t%d", log.ClusterName, log.BrokerName,
+		r.addr, log.BrokerID)
 	for i, e := range log.EpochList {
 		if i == len(log.EpochList)-1 {
 			e.EndOffset = log.MaxOffset

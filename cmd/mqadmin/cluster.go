@@ -248,7 +248,8 @@ func (c *invocation) printSyncStateSet(name string, r *protocol.ReplicasInfo) {
 	if r.MasterBrokerID != nil {
 		master = fmt.Sprint(*r.MasterBrokerID)
 	}
-	c.printf("\n#brokerName\t%s\n#MasterBrokerId\t%s\n#MasterAddr\t%s\n#MasterEpoch\t%d\n#SyncStateSetEpoch\t%d\n#SyncStateSetNums\t%d\n",
+	c.printf("\n#brokerName\t%s\n#MasterBrokerId\t%s\n#MasterAddr\t%s\n#MasterEpoch\t%d\n#SyncStateSetEpoch\t%d\n"+
+		"#SyncStateSetNums\t%d\n",
 		name, master, cmp.Or(r.MasterAddress, "null"), r.MasterEpoch, r.SyncStateSetEpoch, len(r.InSyncReplicas))
 	show := func(title string, all []protocol.ReplicaIdentity) {
 		for _, one := range all {
@@ -261,15 +262,32 @@ func (c *invocation) printSyncStateSet(name string, r *protocol.ReplicasInfo) {
 }
 
 var (
-	anyControllerFlag  = flag{"a", "controllerAddress", "`HOST:PORT` of the controllers, separated by semicolons; one will do", required}
+	anyControllerFlag = flag{
+		"a", "controllerAddress", "`HOST:PORT` of the controllers, separated by semicolons; one will do", required,
+	}
 	allControllersFlag = flag{"a", "controllerAddress", "`HOST:PORT` of the controllers, separated by semicolons", required}
 	replicaNameFlag    = flag{"bn", "brokerName", "broker name", required}
 )
 
 var controllerCommands = []command{
-	{name: "getControllerMetaData", summary: "show the controllers and their leader", flags: flags{anyControllerFlag}, run: getControllerMetadata},
-	{name: "getControllerConfig", summary: "show the settings of controllers", flags: flags{allControllersFlag}, run: getControllerConfig},
-	{name: "updateControllerConfig", summary: "change a setting of controllers", flags: slices.Concat(flags{allControllersFlag}, settingFlags), run: updateControllerConfig},
+	{
+		name:    "getControllerMetaData",
+		summary: "show the controllers and their leader",
+		flags:   flags{anyControllerFlag},
+		run:     getControllerMetadata,
+	},
+	{
+		name:    "getControllerConfig",
+		summary: "show the settings of controllers",
+		flags:   flags{allControllersFlag},
+		run:     getControllerConfig,
+	},
+	{
+		name:    "updateControllerConfig",
+		summary: "change a setting of controllers",
+		flags:   slices.Concat(flags{allControllersFlag}, settingFlags),
+		run:     updateControllerConfig,
+	},
 	{
 		name:    "electMaster",
 		summary: "make a replica the master",

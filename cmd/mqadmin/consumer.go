@@ -201,11 +201,14 @@ func formatProcessQueue(p protocol.ProcessQueueInfo) string {
 		t := time.UnixMilli(ms)
 		return fmt.Sprintf("%s%03d", t.Format("20060102150405"), t.Nanosecond()/int(time.Millisecond))
 	}
-	return fmt.Sprintf("ProcessQueueInfo [commitOffset=%d, cachedMsgMinOffset=%d, cachedMsgMaxOffset=%d, cachedMsgCount=%d, cachedMsgSizeInMiB=%d, "+
-		"transactionMsgMinOffset=%d, transactionMsgMaxOffset=%d, transactionMsgCount=%d, locked=%t, tryUnlockTimes=%d, lastLockTimestamp=%s, "+
-		"droped=%t, lastPullTimestamp=%s, lastConsumeTimestamp=%s]",
+	return fmt.Sprintf(
+		"ProcessQueueInfo [commitOffset=%d, cachedMsgMinOffset=%d, cachedMsgMaxOffset=%d, cachedMsgCount=%d, cachedMsgSizeInMiB=%d, "+
+			"transactionMsgMinOffset=%d, transactionMsgMaxOffset=%d, transactionMsgCount=%d, locked=%t, tryUnlockTimes=%d, "+
+			"lastLockTimestamp=%s, "+
+			"droped=%t, lastPullTimestamp=%s, lastConsumeTimestamp=%s]",
 		p.CommitOffset, p.CachedMsgMinOffset, p.CachedMsgMaxOffset, p.CachedMsgCount, p.CachedMsgSizeInMiB,
-		p.TransactionMsgMinOffset, p.TransactionMsgMaxOffset, p.TransactionMsgCount, p.Locked, p.TryUnlockTimes, at(p.LastLockTimestamp),
+		p.TransactionMsgMinOffset, p.TransactionMsgMaxOffset, p.TransactionMsgCount, p.Locked, p.TryUnlockTimes,
+		at(p.LastLockTimestamp),
 		p.Dropped, at(p.LastPullTimestamp), at(p.LastConsumeTimestamp))
 }
 

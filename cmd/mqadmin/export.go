@@ -31,8 +31,18 @@ var exportCommands = []command{
 		}),
 		run: exportMetadata,
 	},
-	{name: "exportConfigs", summary: "write the size of a cluster and the settings of its brokers into a file", flags: flags{clusterFlag, exportDirFlag}, run: exportConfigs},
-	{name: "exportMetrics", summary: "write the traffic of the brokers of a cluster into a file", flags: flags{clusterFlag, exportDirFlag}, run: exportMetrics},
+	{
+		name:    "exportConfigs",
+		summary: "write the size of a cluster and the settings of its brokers into a file",
+		flags:   flags{clusterFlag, exportDirFlag},
+		run:     exportConfigs,
+	},
+	{
+		name:    "exportMetrics",
+		summary: "write the traffic of the brokers of a cluster into a file",
+		flags:   flags{clusterFlag, exportDirFlag},
+		run:     exportMetrics,
+	},
 	{
 		name:    "exportPopRecord",
 		summary: "roll POP records back to the format of older versions",

@@ -290,5 +290,6 @@ func parseTime(text string) (ms int64, ok bool) {
 	}
 	var year, month, day, hour, minute, second, milli int
 	_, err := fmt.Sscanf(text, "%d-%d-%d#%d:%d:%d:%d", &year, &month, &day, &hour, &minute, &second, &milli)
-	return time.Date(year, time.Month(month), day, hour, minute, second, milli*int(time.Millisecond), time.Local).UnixMilli(), err == nil
+	return time.Date(year, time.Month(month), day, hour, minute, second, milli*int(time.Millisecond),
+		time.Local).UnixMilli(), err == nil
 }

@@ -29,8 +29,9 @@ var groupCommands = []command{
 			{"o", "consumeMessageOrderly", "true: it consumes in order; default: false", boolValue},
 			{"q", "retryQueueNums", "queues of its retry topic; default: 1", int32Value},
 			{"r", "retryMaxTimes", "how often a failed message is retried; default: 16", int32Value},
-			{"p", "groupRetryPolicy", "delays of these retries, as JSON: {\"type\":\"CUSTOMIZED\",\"customizedRetryPolicy\":{\"next\":[1000,5000]}} or " +
-				"{\"type\":\"EXPONENTIAL\",\"exponentialRetryPolicy\":{\"initial\":5000,\"max\":7200000,\"multiplier\":2}}, in ms", 0},
+			{"p", "groupRetryPolicy",
+				"delays of these retries, as JSON: {\"type\":\"CUSTOMIZED\",\"customizedRetryPolicy\":{\"next\":[1000,5000]}} or " +
+					"{\"type\":\"EXPONENTIAL\",\"exponentialRetryPolicy\":{\"initial\":5000,\"max\":7200000,\"multiplier\":2}}, in ms", 0},
 			{"i", "brokerId", "id of the replica to consume from; default: 0, the master", int64Value},
 			{"w", "whichBrokerWhenConsumeSlowly", "id of the replica for consumers that are far behind; default: 1", int64Value},
 			{"a", "notifyConsumerIdsChanged", "false: members are not notified when others join or leave; default: true", boolValue},
@@ -66,7 +67,12 @@ var groupCommands = []command{
 		}),
 		run: deleteSubGroup,
 	},
-	{name: "getConsumerConfig", summary: "show the settings of a consumer group on each broker", flags: flags{groupNameFlag}, run: getConsumerConfig},
+	{
+		name:    "getConsumerConfig",
+		summary: "show the settings of a consumer group on each broker",
+		flags:   flags{groupNameFlag},
+		run:     getConsumerConfig,
+	},
 	{
 		name:    "consumerProgress",
 		summary: "show the offsets and lag of a group by queue, or the total lag of all groups",
@@ -89,7 +95,12 @@ var groupCommands = []command{
 		},
 		run: consumerStatus,
 	},
-	{name: "consumerConnection", summary: "show the members of a group and their subscriptions", flags: flags{consumerGroupFlag, groupBrokerFlag}, run: consumerConnection},
+	{
+		name:    "consumerConnection",
+		summary: "show the members of a group and their subscriptions",
+		flags:   flags{consumerGroupFlag, groupBrokerFlag},
+		run:     consumerConnection,
+	},
 	{
 		name:    "producerConnection",
 		summary: "show the members of a producer group",
@@ -191,7 +202,8 @@ func formatRetryPolicy(p *protocol.GroupRetryPolicy) string {
 	if l := p.CustomizedRetryPolicy; l != nil {
 		customized = "CustomizedRetryPolicy{next=" + strings.ReplaceAll(fmt.Sprint(l.Next), " ", ", ") + "}"
 	}
-	return fmt.Sprintf("GroupRetryPolicy{type=%s, exponentialRetryPolicy=%s, customizedRetryPolicy=%s}", p.Type, exponential, customized)
+	return fmt.Sprintf("GroupRetryPolicy{type=%s, exponentialRetryPolicy=%s, customizedRetryPolicy=%s}", p.Type,
+		exponential, customized)
 }
 
 func updateSubGroupList(c *invocation) error {
@@ -257,7 +269,8 @@ func (c *invocation) lacksGroup(addrs []string, group string) bool {
 		topics, err := c.node(addr).TopicsOfGroup(c.ctx, group)
 		return err != nil || len(topics) > 0
 	}
-	return !slices.ContainsFunc(addrs, mayHave) && (c.has("b") || (c.lacksTopic(protocol.PrefixRetry+group) && c.lacksTopic(protocol.PrefixDLQ+group)))
+	return !slices.ContainsFunc(addrs, mayHave) &&
+		(c.has("b") || (c.lacksTopic(protocol.PrefixRetry+group) && c.lacksTopic(protocol.PrefixDLQ+group)))
 }
 
 func getConsumerConfig(c *invocation) error {

@@ -50,7 +50,9 @@ func join(t *testing.T, addr string) (leave func()) {
 	t.Helper()
 	member := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	t.Cleanup(member.Close)
-	subscriptions := []protocol.SubscriptionData{{Topic: "broker-a", SubString: "red || blue", TagsSet: []string{"red", "blue"}, ExpressionType: protocol.ExpressionTag}}
+	subscriptions := []protocol.SubscriptionData{
+		{Topic: "broker-a", SubString: "red || blue", TagsSet: []string{"red", "blue"}, ExpressionType: protocol.ExpressionTag},
+	}
 	member.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) {
 		resp := r.Response()
 		resp.Body = protocol.Marshal(&protocol.ConsumerRunningInfo{
@@ -81,18 +83,25 @@ func join(t *testing.T, addr string) (leave func()) {
 const noPolicy = `GroupRetryPolicy{type=CUSTOMIZED, exponentialRetryPolicy=null, customizedRetryPolicy=null}`
 
 var offlineSteps = []step{
-	{"updateSubGroup -b BROKER -g shop", 0, exactly("create subscription group to BROKER success.\nSubscriptionGroupConfig{groupName=shop, consumeEnable=true, " +
-		"consumeFromMinEnable=false, consumeBroadcastEnable=false, consumeMessageOrderly=false, retryQueueNums=1, retryMaxTimes=16, groupRetryPolicy=" + noPolicy +
-		", brokerId=0, whichBrokerWhenConsumeSlowly=1, notifyConsumerIdsChangedEnable=true, groupSysFlag=0, consumeTimeoutMinute=15, subscriptionDataSet=null, attributes={}}\n")},
+	{"updateSubGroup -b BROKER -g shop", 0,
+		exactly("create subscription group to BROKER success.\nSubscriptionGroupConfig{groupName=shop, consumeEnable=true, " +
+			"consumeFromMinEnable=false, consumeBroadcastEnable=false, consumeMessageOrderly=false, retryQueueNums=1, " +
+			"retryMaxTimes=16, groupRetryPolicy=" + noPolicy +
+			", brokerId=0, whichBrokerWhenConsumeSlowly=1, notifyConsumerIdsChangedEnable=true, groupSysFlag=0, " +
+			"consumeTimeoutMinute=15, subscriptionDataSet=null, attributes={}}\n")},
 	{`updateSubGroup -c DefaultCluster -g shop -r 5 -o true -p {"type":"EXPONENTIAL","exponentialRetryPolicy":{"max":60000}}`, 0,
 		`retryMaxTimes=5, groupRetryPolicy=GroupRetryPolicy{type=EXPONENTIAL, exponentialRetryPolicy=ExponentialRetryPolicy{initial=5000, max=60000, multiplier=2}, customizedRetryPolicy=null},`},
-	{`updateSubGroup -b BROKER -g list -p {"customizedRetryPolicy":{"next":[1000,5000]}}`, 0, `customizedRetryPolicy=CustomizedRetryPolicy{next=\[1000, 5000\]}},`},
+	{`updateSubGroup -b BROKER -g list -p {"customizedRetryPolicy":{"next":[1000,5000]}}`, 0,
+		`customizedRetryPolicy=CustomizedRetryPolicy{next=\[1000, 5000\]}},`},
 	{"updateSubGroup -b BROKER -g list --attributes +a=b", 1, `responded with .*unsupported key: a`},
 	{"updateSubGroup -g list", 2, `give -b or -c`},
-	{"getConsumerConfig -g shop", 0, `(?s)^=+DefaultCluster:broker-a=+\ngroupName                               =  shop\nconsumeEnable                           =  true\n` +
-		`.*\nconsumeMessageOrderly                   =  true\n.*\nsubscriptionDataSet                     =  \nattributes                              =  {}\n$`},
-	{"updateSubGroupList -b BROKER -f FILE", 0, exactly("submit batch of group config to BROKER success, please check the result later.\n")},
-	{"updateSubGroupList -c DefaultCluster -f FILE", 0, exactly("submit batch of subscription group config to BROKER success, please check the result later.\n")},
+	{"getConsumerConfig -g shop", 0,
+		`(?s)^=+DefaultCluster:broker-a=+\ngroupName                               =  shop\nconsumeEnable                           =  true\n` +
+			`.*\nconsumeMessageOrderly                   =  true\n.*\nsubscriptionDataSet                     =  \nattributes                              =  {}\n$`},
+	{"updateSubGroupList -b BROKER -f FILE", 0,
+		exactly("submit batch of group config to BROKER success, please check the result later.\n")},
+	{"updateSubGroupList -c DefaultCluster -f FILE", 0,
+		exactly("submit batch of subscription group config to BROKER success, please check the result later.\n")},
 	{"updateSubGroupList -c DefaultCluster -f FILE.not", 1, `no such file`},
 	{"getConsumerConfig -g copy", 0, `(?m)^retryMaxTimes                           =  3$`},
 	{"setConsumeMode -c DefaultCluster -t broker-a -g copy -m POP -q 2", 0,
@@ -100,26 +109,33 @@ var offlineSteps = []step{
 	{"setConsumeMode -b BROKER -t broker-a -g copy -m pop", 2, `want PULL or POP`},
 
 	{"consumerProgress -g shop", 1, `^mqadmin: no offsets of group shop: `},
-	{"consumerProgress -g shop -t broker-a", 0, exactly("#Topic" + strings.Repeat(" ", 60) + "#Broker Name" + strings.Repeat(" ", 22) + "#QID  #Broker Offset        #Consumer Offset      " +
-		"#Diff                #Inflight           #LastTime\nbroker-a" + strings.Repeat(" ", 58) + "broker-a" + strings.Repeat(" ", 26) + "0     3                     0                     " +
-		"3                    0                    N/A\n\nConsume TPS: 0.00\nConsume Diff Total: 3\nConsume Inflight Total: 0\n")},
+	{"consumerProgress -g shop -t broker-a", 0,
+		exactly("#Topic" + strings.Repeat(" ", 60) + "#Broker Name" + strings.Repeat(" ",
+			22) + "#QID  #Broker Offset        #Consumer Offset      " +
+			"#Diff                #Inflight           #LastTime\nbroker-a" + strings.Repeat(" ",
+			58) + "broker-a" + strings.Repeat(" ", 26) + "0     3                     0                     " +
+			"3                    0                    N/A\n\nConsume TPS: 0.00\nConsume Diff Total: 3\nConsume Inflight Total: 0\n")},
 	{"cloneGroupOffset -s shop -d copy -t broker-a", 1, `group shop has no offsets of topic broker-a`},
-	{"resetOffsetByTime -g shop -t broker-a -s 2020-01-31#23:59:59:999", 0, `^start reset consumer offset by specified, group\[shop\], topic\[broker-a\], force\[true\], ` +
-		`timestamp\(string\)\[2020-01-31#23:59:59:999\], timestamp\(long\)\[15805\d+999\]\n#brokerName {31}#queueId {34}#offset {33}\nbroker-a {34}0 {41}0 {39}\n$`},
+	{"resetOffsetByTime -g shop -t broker-a -s 2020-01-31#23:59:59:999", 0,
+		`^start reset consumer offset by specified, group\[shop\], topic\[broker-a\], force\[true\], ` +
+			`timestamp\(string\)\[2020-01-31#23:59:59:999\], timestamp\(long\)\[15805\d+999\]\n#brokerName {31}#queueId {34}#offset {33}\nbroker-a {34}0 {41}0 {39}\n$`},
 	{"skipAccumulatedMessage -g shop -t broker-a", 0, `^#brokerName +#queueId +#offset +\nbroker-a +0 +3 +\n$`},
-	{"cloneGroupOffset -s shop -d copy -t broker-a -o true", 0, exactly("clone group offset success. srcGroup[shop], destGroup=[copy], topic[broker-a]\n")},
+	{"cloneGroupOffset -s shop -d copy -t broker-a -o true", 0,
+		exactly("clone group offset success. srcGroup[shop], destGroup=[copy], topic[broker-a]\n")},
 	{"consumerProgress -g copy -t broker-a", 0, `\nConsume Diff Total: 0\n`},
 	{"consumerProgress -g copy -s true", 0, `\nbroker-a +broker-a +0 +3 +3 +N/A +0 `}, // offsets without a retry topic, as with gRPC
 	{"consumerConnection -g copy", 1, `^mqadmin: the clients of group copy cannot be located`},
-	{"resetOffsetByTime -g shop -t broker-a -s now -b BROKER -q 0 -o 1", 0, `^start reset consumer offset by specified, group\[shop\], topic\[broker-a\], queueId\[0\], ` +
-		`broker\[BROKER\], timestamp\(string\)\[now\], timestamp\(long\)\[\d+\]\nreset consumer offset to 1\n$`},
+	{"resetOffsetByTime -g shop -t broker-a -s now -b BROKER -q 0 -o 1", 0,
+		`^start reset consumer offset by specified, group\[shop\], topic\[broker-a\], queueId\[0\], ` +
+			`broker\[BROKER\], timestamp\(string\)\[now\], timestamp\(long\)\[\d+\]\nreset consumer offset to 1\n$`},
 	{"resetOffsetByTime -g shop -t broker-a -s now -b BROKER -q 0 -o 9", 1, `not in consume queue range`},
 	{"resetOffsetByTime -g shop -t broker-a -s now -b BROKER", 2, `-b and -q together`},
 	{"resetOffsetByTime -g shop -t broker-a -s yesterday", 2, `^mqadmin: -s yesterday: want now, ms`},
 	{"resetOffsetByTime -g shop -t nowhere -s now", 1, `nowhere`},
 	{"updateSubGroup -b BROKER -g tail", 0, `success`},
 	{"resetOffsetByTime -g tail -t broker-a -s 0", 0, `\nbroker-a +0 +0 +\n$`},
-	{"cloneGroupOffset -s shop -d tail -t broker-a", 1, `^mqadmin: BROKER keeps the offset in queue 0: Offset has been previously reset\n$`},
+	{"cloneGroupOffset -s shop -d tail -t broker-a", 1,
+		`^mqadmin: BROKER keeps the offset in queue 0: Offset has been previously reset\n$`},
 	{"consumerProgress -g shop -t %LMQ%light", 1, `%LMQ%light`},
 	{"consumerProgress -g shop -t %LMQ%light -c DefaultCluster", 0, `\n%LMQ%light +broker-a +0 +0 +0 +0 +0 +N/A\n`},
 	{"resetOffsetByTime -g shop -t %LMQ%light -s now -c broker-a", 0, `\nbroker-a +0 +0 +\n$`},
@@ -127,23 +143,28 @@ var offlineSteps = []step{
 
 var onlineSteps = []step{
 	{"consumerProgress -g shop", 0, `(?m)^broker-a +broker-a +0 +3 +1 +2 +0 +[-0-9]{10} [:0-9]{8}\n(?s:.*)^Consume Diff Total: 2$`},
-	{"consumerProgress -g shop -s true", 0, `#Consumer Offset      #Client IP           #Diff                #Inflight           #LastTime\n` +
-		`broker-a +broker-a +0 +3 +1 {21}10\.0\.0\.7 {13}2 `},
+	{"consumerProgress -g shop -s true", 0,
+		`#Consumer Offset      #Client IP           #Diff                #Inflight           #LastTime\n` +
+			`broker-a +broker-a +0 +3 +1 {21}10\.0\.0\.7 {13}2 `},
 	{"consumerProgress", 0, `^#Group {60}#Count  #Version                 #Type  #Model          #TPS     #Diff Total\n` +
 		`shop {62}1       V5_3_2                   PUSH   CLUSTERING      0        2\n` +
 		`copy {62}0       UNKNOWN {41}0        0\ntail .* 3\n$`}, // they have offsets but no retry topic, like a group behind a gRPC proxy
-	{"consumerConnection -g shop", 0, `^#ClientId {28}#ClientAddr {12}#Language  #Version\n10\.0\.0\.7@shop {24}127\.0\.0\.1:\d+ +GO         V5_3_2\n\n` +
-		`Below is subscription:\n#Topic               #SubExpression\nbroker-a             red \|\| blue\n\n` +
-		`ConsumeType: CONSUME_PASSIVELY\nMessageModel: CLUSTERING\nConsumeFromWhere: CONSUME_FROM_FIRST_OFFSET\n$`},
+	{"consumerConnection -g shop", 0,
+		`^#ClientId {28}#ClientAddr {12}#Language  #Version\n10\.0\.0\.7@shop {24}127\.0\.0\.1:\d+ +GO         V5_3_2\n\n` +
+			`Below is subscription:\n#Topic               #SubExpression\nbroker-a             red \|\| blue\n\n` +
+			`ConsumeType: CONSUME_PASSIVELY\nMessageModel: CLUSTERING\nConsumeFromWhere: CONSUME_FROM_FIRST_OFFSET\n$`},
 	{"producerConnection -g till -t broker-a", 0, `^0001  10\.0\.0\.7@shop {20}127\.0\.0\.1:\d+ +GO       V5_3_2\n$`},
 	{"producerConnection -g nobody -t broker-a", 1, `nobody`},
-	{"producer -b BROKER", 0, `producer group \(till\) instance : clientId=10\.0\.0\.7@shop,remoteIP=\S+, language=GO, version=477, lastUpdateTimestamp=\d+\n`},
-	{"consumerStatus -g shop -i 10.0.0.7@shop", 0, `^#Consumer Properties#\nPROP_CONSUMEORDERLY {21}: false\nPROP_CONSUME_TYPE {23}: CONSUME_PASSIVELY\n\n\n` +
-		`#Consumer Subscription#\n001 Topic: broker-a {32} ClassFilter: false    SubExpression: red \|\| blue\n\n\n` +
-		`#Consumer Offset#\n#Topic {60}#Broker Name {22}#QID  #Consumer Offset    \nbroker-a {26}broker-a {26}0     1                   \n\n\n` +
-		`#Consumer MQ Detail#\n#Topic .*\nbroker-a {58}broker-a {26}0     ProcessQueueInfo \[commitOffset=1, .*, lastConsumeTimestamp=\d{17}\]\n\n\n` +
-		`#Consumer Pop Detail#\n#Topic .*\n\n\n#Consumer RT&TPS#\n#Topic .*\n\n\n#User Consume Info#\n$`},
-	{"statsAll -t broker-a", 0, `^#Topic {60}#Consumer Group +#Accumulation .*\nbroker-a {58}copy +0 +\d+\.\d\d +0\.00 +\d +0\nbroker-a {58}shop +2 `},
+	{"producer -b BROKER", 0,
+		`producer group \(till\) instance : clientId=10\.0\.0\.7@shop,remoteIP=\S+, language=GO, version=477, lastUpdateTimestamp=\d+\n`},
+	{"consumerStatus -g shop -i 10.0.0.7@shop", 0,
+		`^#Consumer Properties#\nPROP_CONSUMEORDERLY {21}: false\nPROP_CONSUME_TYPE {23}: CONSUME_PASSIVELY\n\n\n` +
+			`#Consumer Subscription#\n001 Topic: broker-a {32} ClassFilter: false    SubExpression: red \|\| blue\n\n\n` +
+			`#Consumer Offset#\n#Topic {60}#Broker Name {22}#QID  #Consumer Offset    \nbroker-a {26}broker-a {26}0     1                   \n\n\n` +
+			`#Consumer MQ Detail#\n#Topic .*\nbroker-a {58}broker-a {26}0     ProcessQueueInfo \[commitOffset=1, .*, lastConsumeTimestamp=\d{17}\]\n\n\n` +
+			`#Consumer Pop Detail#\n#Topic .*\n\n\n#Consumer RT&TPS#\n#Topic .*\n\n\n#User Consume Info#\n$`},
+	{"statsAll -t broker-a", 0,
+		`^#Topic {60}#Consumer Group +#Accumulation .*\nbroker-a {58}copy +0 +\d+\.\d\d +0\.00 +\d +0\nbroker-a {58}shop +2 `},
 	{"statsAll -t TBW102", 0, `\nTBW102 {126} +0 +0\.00 +0    NO_CONSUMER\n$`},
 	{"statsAll -a -t TBW102", 0, `^#Topic .*\n$`},
 	{"updateBrokerConfig -b BROKER -k useServerSideResetOffset -v false", 0, ``},
@@ -155,13 +176,15 @@ var leftSteps = []step{
 	{"consumerProgress", 0, `\nshop {62}0       OFFLINE                                         0        2\ncopy .*\ntail .*\n$`},
 	{"consumerProgress -g shop -s true", 0, `\nbroker-a +broker-a +0 +3 +1 +N/A +2 `},
 	{"consumerStatus -g shop", 1, `CONSUMER_NOT_ONLINE`},
-	{"resetOffsetByTime -g copy -t broker-a -s 0 -f false", 0, `^reset consumer offset by specified consumerGroup\[copy\], topic\[broker-a\], force\[false\], timestamp\(string\)\[0\], timestamp\(long\)\[0\]\n` +
-		`#brokerName {11}#queueId {14}#brokerOffset {9}#consumerOffset {7}#timestampOffset {6}#resetOffset {8}\nbroker-a {14}0 {21}3 {21}3 {21}0 {21}0 {19}\n$`},
+	{"resetOffsetByTime -g copy -t broker-a -s 0 -f false", 0,
+		`^reset consumer offset by specified consumerGroup\[copy\], topic\[broker-a\], force\[false\], timestamp\(string\)\[0\], timestamp\(long\)\[0\]\n` +
+			`#brokerName {11}#queueId {14}#brokerOffset {9}#consumerOffset {7}#timestampOffset {6}#resetOffset {8}\nbroker-a {14}0 {21}3 {21}3 {21}0 {21}0 {19}\n$`},
 	{"skipAccumulatedMessage -g copy -t broker-a -f false", 0, `#rollbackOffset     \nbroker-a +0 +3 +0 +3 +0 +\n$`},
 	{"resetOffsetByTime -g list -t broker-a -s 0 -b BROKER -q 0 -o 2", 0, `\nreset consumer offset to 2\n$`},
 	{"resetOffsetByTime -g list -t broker-a -s now", 0, `\nbroker-a +0 +3 +2 +3 +3 +\n$`},
 	{"deleteSubGroup -b BROKER -g list -r true", 0, exactly("delete subscription group [list] from broker [BROKER] success.\n")},
-	{"deleteSubGroup -c DefaultCluster -g shop -r true", 0, exactly("delete subscription group [shop] from broker [BROKER] in cluster [DefaultCluster] success.\n")},
+	{"deleteSubGroup -c DefaultCluster -g shop -r true", 0,
+		exactly("delete subscription group [shop] from broker [BROKER] in cluster [DefaultCluster] success.\n")},
 	{"consumerProgress", 0, `^#Group .*\ncopy .*\ntail .*\n$`},
 }
 
@@ -175,9 +198,10 @@ func TestStatusFiles(t *testing.T) {
 	t.Chdir(t.TempDir())
 	addr := cluster.Brokers()[0].Addr
 	join(t, addr)
-	transcript(t, cluster.NameServer(), nil, []step{{"consumerStatus -g shop", 0, `^#Index     #ClientId {32}#Version             #ConsumerRunningInfoFile\n` +
-		`1          10\.0\.0\.7@shop {28}V5_3_2               \d+/10\.0\.0\.7@shop\n\n\nSame subscription in the same group of consumer\n\nRebalance OK\n` +
-		`10\.0\.0\.7@shop MessageQueue \[topic=broker-a, brokerName=broker-a, queueId=0\] can't consume for a while, maybe blocked, \d+ms\n$`}})
+	transcript(t, cluster.NameServer(), nil,
+		[]step{{"consumerStatus -g shop", 0, `^#Index     #ClientId {32}#Version             #ConsumerRunningInfoFile\n` +
+			`1          10\.0\.0\.7@shop {28}V5_3_2               \d+/10\.0\.0\.7@shop\n\n\nSame subscription in the same group of consumer\n\nRebalance OK\n` +
+			`10\.0\.0\.7@shop MessageQueue \[topic=broker-a, brokerName=broker-a, queueId=0\] can't consume for a while, maybe blocked, \d+ms\n$`}})
 	files, err := filepath.Glob("*/10.0.0.7@shop")
 	if err != nil || len(files) != 1 {
 		t.Fatal(files, err)
@@ -190,7 +214,8 @@ func TestStatusFiles(t *testing.T) {
 	defer stop()
 	out := untilWritten{word: "endRound", done: stop}
 	var stderr bytes.Buffer
-	if code := run(ctx, []string{"startMonitoring", "-n", cluster.NameServer()}, &out, &stderr); code != 0 || !strings.Contains(out.String(), "maybe blocked") {
+	if code := run(ctx, []string{"startMonitoring", "-n", cluster.NameServer()}, &out, &stderr); code != 0 ||
+		!strings.Contains(out.String(), "maybe blocked") {
 		t.Errorf("startMonitoring ends with %d\n%s%s", code, &out, &stderr)
 	}
 }

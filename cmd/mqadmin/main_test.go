@@ -86,10 +86,12 @@ func await(t *testing.T, line, want string) {
 // fill sends messages to the topic broker-a and waits until its queue has them all.
 func fill(t *testing.T, names string, count int) {
 	t.Helper()
-	if out, code := execute(t, fmt.Sprintf("sendMsgStatus -b broker-a -s 10 -c %d -n %s", count-1, names)); code != 0 { // and one before it measures
+	// and one before it measures
+	if out, code := execute(t, fmt.Sprintf("sendMsgStatus -b broker-a -s 10 -c %d -n %s", count-1, names)); code != 0 {
 		t.Fatal(out)
 	}
-	await(t, "topicStatus -t broker-a -n "+names, fmt.Sprintf(`\nbroker-a {26}0 {5}0 {21}%d {23}\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3}\n`, count))
+	await(t, "topicStatus -t broker-a -n "+names,
+		fmt.Sprintf(`\nbroker-a {26}0 {5}0 {21}%d {23}\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3}\n`, count))
 }
 
 func TestCommandLine(t *testing.T) {
@@ -133,7 +135,8 @@ func TestJavaOptions(t *testing.T) {
 	}{
 		{"-Dtls.enable=true", 0, `key +=  value\n`},
 		{"-Dtls.enable=true -Dtls.config.file=/none", 2, `^mqadmin: JAVA_OPT: tls\.config\.file: .*/none`},
-		{"-Dcom.rocketmq.remoting.frameMaxLength=32m", 2, `^mqadmin: -Dcom\.rocketmq\.remoting\.frameMaxLength=32m in JAVA_OPT.*: want [^\n]*\n$`},
+		{"-Dcom.rocketmq.remoting.frameMaxLength=32m", 2,
+			`^mqadmin: -Dcom\.rocketmq\.remoting\.frameMaxLength=32m in JAVA_OPT.*: want [^\n]*\n$`},
 		{"", 1, `^mqadmin: request to ` + addr.String()},
 	} {
 		t.Setenv("JAVA_OPT", "-Xmx1g -Drocketmq.namesrv.addr="+addr.String()+" "+tc.options)
@@ -159,7 +162,8 @@ func TestAddressServer(t *testing.T) {
 		{"", 2, `^mqadmin: no name server given: `},
 		{domain, 1, `^mqadmin: request to 127\.0\.0\.1:1: .*\nrequest to 127\.0\.0\.1:2: `},
 		{domain + " -Drocketmq.namesrv.domain.subgroup=mine", 1, `^mqadmin: request to 127\.0\.0\.1:3: `},
-		{domain + " -Drocketmq.namesrv.domain.subgroup=none", 1, `^mqadmin: fetching the name servers from rocketmq\.namesrv\.domain: http://.*/rocketmq/none lists no name servers\n$`},
+		{domain + " -Drocketmq.namesrv.domain.subgroup=none", 1,
+			`^mqadmin: fetching the name servers from rocketmq\.namesrv\.domain: http://.*/rocketmq/none lists no name servers\n$`},
 	} {
 		t.Setenv("JAVA_OPT", tc.options)
 		if out, code := execute(t, "topicRoute -t x"); code != tc.code || !regexp.MustCompile(tc.want).MatchString(out) {
@@ -236,8 +240,12 @@ func TestOneBrokerDown(t *testing.T) {
 	t.Parallel()
 	queue := protocol.MessageQueue{Topic: "Orders", BrokerName: "up"}
 	up := fakeNode(t, map[protocol.RequestCode]any{
-		protocol.CodeGetTopicStatsInfo:         &protocol.TopicStatsTable{OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{queue: {MaxOffset: 5}}},
-		protocol.CodeGetConsumeStats:           &protocol.ConsumeStats{OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{queue: {BrokerOffset: 5, ConsumerOffset: 2}}},
+		protocol.CodeGetTopicStatsInfo: &protocol.TopicStatsTable{
+			OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{queue: {MaxOffset: 5}},
+		},
+		protocol.CodeGetConsumeStats: &protocol.ConsumeStats{
+			OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{queue: {BrokerOffset: 5, ConsumerOffset: 2}},
+		},
 		protocol.CodeInvokeBrokerToResetOffset: &protocol.ResetOffsetBody{OffsetTable: map[protocol.MessageQueue]int64{queue: 1}},
 		protocol.CodeGetTopicConfig:            &protocol.TopicConfig{TopicName: "Orders", Perm: 6},
 		protocol.CodeUpdateAndCreateTopic:      nil,
@@ -251,11 +259,14 @@ func TestOneBrokerDown(t *testing.T) {
 		brokers[name] = protocol.BrokerData{Cluster: "C", BrokerName: name, BrokerAddrs: map[int64]string{0: addr}}
 		route.BrokerDatas = append(route.BrokerDatas, brokers[name])
 		writes := map[string]int32{"down": 1000, "up": 1}[name] // so that messages are for the one that is down
-		route.QueueDatas = append(route.QueueDatas, protocol.QueueData{BrokerName: name, ReadQueueNums: 1, WriteQueueNums: writes, Perm: 6})
+		route.QueueDatas = append(route.QueueDatas,
+			protocol.QueueData{BrokerName: name, ReadQueueNums: 1, WriteQueueNums: writes, Perm: 6})
 	}
 	names := fakeNode(t, map[protocol.RequestCode]any{
-		protocol.CodeGetRouteInfoByTopic:           &route,
-		protocol.CodeGetBrokerClusterInfo:          &protocol.ClusterInfo{BrokerAddrTable: brokers, ClusterAddrTable: map[string][]string{"C": {"down", "up"}}},
+		protocol.CodeGetRouteInfoByTopic: &route,
+		protocol.CodeGetBrokerClusterInfo: &protocol.ClusterInfo{
+			BrokerAddrTable: brokers, ClusterAddrTable: map[string][]string{"C": {"down", "up"}},
+		},
 		protocol.CodeGetAllTopicListFromNameServer: &protocol.TopicList{TopicList: []string{protocol.PrefixRetry + "shop", "Orders"}},
 	})
 	const missing = `mqadmin: request to 127\.0\.0\.1:1: `

@@ -24,10 +24,12 @@ var (
 	bodyFormatFlag    = flag{"f", "bodyFormat", "print the body too, as text in this character set", 0}
 	beginMillisFlag   = flag{"b", "beginTimestamp", "only messages stored since, in ms since 1970", int64Value}
 	endMillisFlag     = flag{"e", "endTimestamp", "only messages stored until, in ms since 1970", int64Value}
-	beginTimeFlag     = flag{"b", "beginTimestamp", "only messages stored since: ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS", timeValue}
-	endTimeFlag       = flag{"e", "endTimestamp", "only messages stored until: ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS", timeValue}
-	tagsFlag          = flag{"s", "subExpression", "only messages with one of these tags: TagA || TagB", 0}
-	charsetFlag       = flag{"c", "charsetName", "character set of the bodies; default: UTF-8", 0}
+	beginTimeFlag     = flag{
+		"b", "beginTimestamp", "only messages stored since: ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS", timeValue,
+	}
+	endTimeFlag = flag{"e", "endTimestamp", "only messages stored until: ms since 1970, or yyyy-MM-dd#HH:mm:ss:SSS", timeValue}
+	tagsFlag    = flag{"s", "subExpression", "only messages with one of these tags: TagA || TagB", 0}
+	charsetFlag = flag{"c", "charsetName", "character set of the bodies; default: UTF-8", 0}
 )
 
 var messageCommands = []command{
@@ -270,7 +272,14 @@ func (c *invocation) queryByKey(s *keyQuery) ([]message, error) {
 
 // queryByUniqueKey returns the messages of the topic -t that have a UNIQ_KEY.
 func (c *invocation) queryByUniqueKey(key string) ([]message, error) {
-	return c.queryByKey(&keyQuery{topic: c.options["t"], cluster: c.options["c"], key: key, limit: 32, end: math.MaxInt64, unique: true})
+	return c.queryByKey(&keyQuery{
+		topic:   c.options["t"],
+		cluster: c.options["c"],
+		key:     key,
+		limit:   32,
+		end:     math.MaxInt64,
+		unique:  true,
+	})
 }
 
 // matches reports whether a message really has the key. Brokers also return hash collisions.
@@ -444,7 +453,12 @@ func (c *invocation) consumeDirectly(m *message, otherwise string) error {
 		return nil
 	}
 	result, err := c.slowNode(m.StoreHost.String(), 3*requestTimeout).ConsumeDirectly(c.ctx,
-		&protocol.ConsumeMessageDirectlyResultRequestHeader{ConsumerGroup: group, ClientID: client, MsgID: m.offsetMsgID(), Topic: m.Topic})
+		&protocol.ConsumeMessageDirectlyResultRequestHeader{
+			ConsumerGroup: group,
+			ClientID:      client,
+			MsgID:         m.offsetMsgID(),
+			Topic:         m.Topic,
+		})
 	return c.confirm(err, "ConsumeMessageDirectlyResult [order=%t, autoCommit=%t, consumeResult=%s, remark=%s, spentTimeMills=%d]",
 		result.Order, result.AutoCommit, cmp.Or(result.ConsumeResult, "null"), cmp.Or(result.Remark, "null"), result.SpentTimeMills)
 }

@@ -36,20 +36,23 @@ func TestMessages(t *testing.T) {
 	addr := cluster.Brokers()[0].Addr
 	dir := t.TempDir()
 	sent, code := execute(t, "sendMessage -t broker-a -p hello -k key-1 -c red -m true -n "+cluster.NameServer())
-	row := regexp.MustCompile(`^#Broker Name {22}#QID  #Send Result {12}#MsgId\nbroker-a {26}0     SEND_OK {17}([0-9A-F]{32})\n$`).FindStringSubmatch(sent)
+	row := regexp.MustCompile(
+		`^#Broker Name {22}#QID  #Send Result {12}#MsgId\nbroker-a {26}0     SEND_OK {17}([0-9A-F]{32})\n$`).FindStringSubmatch(sent)
 	if row == nil {
 		t.Fatalf("sendMessage ends with %d\n%s", code, sent)
 	}
 	places := []string{"UNIQUE", row[1], "BROKER", addr, "DIR", dir}
 	t.Cleanup(func() { _ = os.Remove("/tmp/rocketmq/msgbodys/" + row[1]) })
-	transcript(t, cluster.NameServer(), places, []step{{"sendMessage -t " + protocol.TopicTrace + " -k UNIQUE -p " + consumedTrace, 0, `SEND_OK`}})
+	transcript(t, cluster.NameServer(), places,
+		[]step{{"sendMessage -t " + protocol.TopicTrace + " -k UNIQUE -p " + consumedTrace, 0, `SEND_OK`}})
 	await(t, "queryMsgTraceById -i "+row[1]+" -n "+cluster.NameServer(), "Sub ") // the index has all that is sent
 	transcript(t, cluster.NameServer(), places, messageSteps)
 	await(t, "topicStatus -t broker-a -n "+cluster.NameServer(), `(?m)^broker-a +0 +0 +3 `)
 	transcript(t, cluster.NameServer(), places, laterSteps)
 	joinDirectConsumer(t, addr)
 	transcript(t, cluster.NameServer(), places, eagerSteps)
-	if text, err := os.ReadFile(filepath.Join(dir, "metadata.json")); err != nil || !strings.Contains(string(text), "\n\t\t\"shelf\":{\n") {
+	if text, err := os.ReadFile(filepath.Join(dir, "metadata.json")); err != nil ||
+		!strings.Contains(string(text), "\n\t\t\"shelf\":{\n") {
 		t.Errorf("exportMetadata wrote\n%s (%v)", text, err)
 	}
 }
@@ -74,34 +77,41 @@ var messageSteps = []step{
 	{"queryMsgByKey -t broker-a -k key-2", 1, `^mqadmin: no broker finds`},
 	{"queryMsgByKey -t broker-a -k key-1 -c Elsewhere", 1, `^mqadmin: no broker finds`},
 	{"queryMsgByUniqueKey -t broker-a -i UNIQUE", 0, `^` + attributesOfHello + `\n\nWARN: No Consumer$`},
-	{"queryMsgById -t broker-a -i UNIQUE -f UTF-8", 0, `^OffsetID:            [0-9A-F]{32}\n` + attributesOfHello + `Message Body:        hello\n\n\nWARN: No Consumer$`},
+	{"queryMsgById -t broker-a -i UNIQUE -f UTF-8", 0,
+		`^OffsetID:            [0-9A-F]{32}\n` + attributesOfHello + `Message Body:        hello\n\n\nWARN: No Consumer$`},
 	{"queryMsgById -t broker-a -i UNIQUE -f x", 2, `character set x`},
 	{"queryMsgById -t broker-a -i 7F00000100000001000000000000000A", 1, `127\.0\.0\.1:1`},
 	{"queryMsgByOffset -t broker-a -b broker-a -i 0 -o 0", 0, `^OffsetID: .*\n`},
 	{"queryMsgByOffset -t broker-a -b broker-a -i 0 -o 1", 1, `no message at offset 1 of ` + queueOfHello + `: `},
 	{"queryMsgByOffset -t broker-a -b broker-a -i 9 -o 0", 1, `no matching \w+ queue`},
-	{"queryMsgTraceById -i UNIQUE", 0, `^#Type      #ProducerGroup       #ClientHost          #SendTime            #CostTimes #Status   \n` +
-		`Pub        TOOLS_PRODUCER       127\.0\.0\.1            [-0-9]{10} [:0-9]{8}  \d+ms +success   \n\n` +
-		`#Type      #ConsumerGroup       #ClientHost          #ConsumerTime        #CostTimes #Status   \n` +
-		`Sub        shop                 127\.0\.0\.1            [-0-9]{10} [:0-9]{8}  5ms        failed    \n\n$`},
+	{"queryMsgTraceById -i UNIQUE", 0,
+		`^#Type      #ProducerGroup       #ClientHost          #SendTime            #CostTimes #Status   \n` +
+			`Pub        TOOLS_PRODUCER       127\.0\.0\.1            [-0-9]{10} [:0-9]{8}  \d+ms +success   \n\n` +
+			`#Type      #ConsumerGroup       #ClientHost          #ConsumerTime        #CostTimes #Status   \n` +
+			`Sub        shop                 127\.0\.0\.1            [-0-9]{10} [:0-9]{8}  5ms        failed    \n\n$`},
 
 	{"printMsg -t broker-a", 0, `^minOffset=0, maxOffset=1, ` + queueOfHello + `\n` + lineOfHello + `hello\n-{56}\n$`},
 	{"printMsg -t broker-a -s blue||red -d false", 0, `\n` + lineOfHello + `NOT PRINT BODY\n-{56}\n$`},
-	{"printMsg -t broker-a -s blue", 0, `^minOffset=0, .*\n` + queueOfHello + ` no matched msg\. status=NO_MATCHED_MSG, offset=1\n-{56}\n$`},
+	{"printMsg -t broker-a -s blue", 0,
+		`^minOffset=0, .*\n` + queueOfHello + ` no matched msg\. status=NO_MATCHED_MSG, offset=1\n-{56}\n$`},
 	{"printMsg -t broker-a -b 2020-01-31#23:59:59:999 -e 0", 0, `^minOffset=0, maxOffset=0, .*\n-{56}\n$`},
 	{"printMsg -t broker-a -b yesterday", 2, `^mqadmin: -b yesterday: want now, ms`},
 	{"printMsgByQueue -t broker-a -a broker-a -i 0", 0, `^$`},
-	{"printMsgByQueue -t broker-a -a broker-a -i 0 -p true -d true -f true", 0, `^` + lineOfHello + `hello\nTag: red {28}Count: 1\n$`},
-	{"consumeMessage -t broker-a", 0, `^Consume ok\n` + lineOfHello + `hello\n` + queueOfHello + ` print msg finished\. status=NO_NEW_MSG, offset=1\n$`},
+	{"printMsgByQueue -t broker-a -a broker-a -i 0 -p true -d true -f true", 0,
+		`^` + lineOfHello + `hello\nTag: red {28}Count: 1\n$`},
+	{"consumeMessage -t broker-a", 0,
+		`^Consume ok\n` + lineOfHello + `hello\n` + queueOfHello + ` print msg finished\. status=NO_NEW_MSG, offset=1\n$`},
 	{"consumeMessage -t broker-a -e 0", 0, `^$`},
 	{"consumeMessage -t broker-a -c 0", 2, `positive`},
-	{"checkMsgSendRT -t broker-a -a 2 -s 1", 0, `^#Broker Name {22}#QID  #Send Result {12}#RT\n(broker-a {26}0     true {20}\d+\n){2}Avg RT: \d+\.\d\d\n$`},
+	{"checkMsgSendRT -t broker-a -a 2 -s 1", 0,
+		`^#Broker Name {22}#QID  #Send Result {12}#RT\n(broker-a {26}0     true {20}\d+\n){2}Avg RT: \d+\.\d\d\n$`},
 }
 
 // laterSteps are on a queue with two messages more.
 var laterSteps = []step{
 	{"consumeMessage -t broker-a -c 1", 0, `^The older 1 message of the 0 queue will be provided\nConsume ok\nMSGID: UNIQUE .*\n$`},
-	{"consumeMessage -t broker-a -b broker-a -i 0 -o 1 -c 1", 0, `^The oldler 1 message will be provided\nConsume ok\nMSGID: .* BODY: a\n$`},
+	{"consumeMessage -t broker-a -b broker-a -i 0 -o 1 -c 1", 0,
+		`^The oldler 1 message will be provided\nConsume ok\nMSGID: .* BODY: a\n$`},
 	{"consumeMessage -t broker-a -b broker-a -i 0 -o 4", 0, `^` + queueOfHello + ` no matched msg, offset=4\n$`},
 
 	{"checkMsgSendRT -t broker-a -a 1", 0, `\nAvg RT: 0\.00\n$`},
@@ -113,16 +123,19 @@ var laterSteps = []step{
 	{"exportConfigs -c DefaultCluster -f DIR", 0, `^export DIR/configs\.json success$`},
 	{"exportMetrics -c DefaultCluster -f DIR", 0, `^export DIR/metrics\.json success$`},
 	{"exportPopRecord", 2, `give -b or -c`},
-	{"exportPopRecord -c DefaultCluster -d true", 0, `^Export broker records, brokerName=broker-a, brokerAddr=BROKER, dryRun=true\n$`},
+	{"exportPopRecord -c DefaultCluster -d true", 0,
+		`^Export broker records, brokerName=broker-a, brokerAddr=BROKER, dryRun=true\n$`},
 	{"exportPopRecord -b BROKER", 0, `^Export broker records, brokerName=broker-a, brokerAddr=BROKER, dryRun=false\n$`},
 }
 
 var eagerSteps = []step{
-	{"queryMsgByUniqueKey -t broker-a -i UNIQUE", 0, `\n\n\nMessageTrack \[consumerGroup=eager, trackType=NOT_CONSUME_YET, exceptionDesc=null\]$`},
+	{"queryMsgByUniqueKey -t broker-a -i UNIQUE", 0,
+		`\n\n\nMessageTrack \[consumerGroup=eager, trackType=NOT_CONSUME_YET, exceptionDesc=null\]$`},
 	{"queryMsgByUniqueKey -t broker-a -i UNIQUE -g eager -d me", 0,
 		`^ConsumeMessageDirectlyResult \[order=false, autoCommit=true, consumeResult=CR_SUCCESS, remark=null, spentTimeMills=0\]$`},
 	{"queryMsgById -t broker-a -i UNIQUE -g eager -d you", 1, `.`},
-	{"queryMsgById -t broker-a -i UNIQUE -s true", 0, `^prepare resend msg\. originalMsgId=UNIQUESendResult \[sendStatus=SEND_OK, msgId=UNIQUE, .*\]$`},
+	{"queryMsgById -t broker-a -i UNIQUE -s true", 0,
+		`^prepare resend msg\. originalMsgId=UNIQUESendResult \[sendStatus=SEND_OK, msgId=UNIQUE, .*\]$`},
 }
 
 // joinDirectConsumer connects a group member that accepts CONSUME_MESSAGE_DIRECTLY.
@@ -131,7 +144,9 @@ func joinDirectConsumer(t *testing.T, addr string) {
 	member := remoting.NewClient(remoting.ClientOptions{})
 	t.Cleanup(member.Close)
 	for code, result := range map[protocol.RequestCode]any{
-		protocol.CodeGetConsumerRunningInfo: &protocol.ConsumerRunningInfo{Properties: map[string]string{"PROP_CONSUME_TYPE": "CONSUME_PASSIVELY"}},
+		protocol.CodeGetConsumerRunningInfo: &protocol.ConsumerRunningInfo{
+			Properties: map[string]string{"PROP_CONSUME_TYPE": "CONSUME_PASSIVELY"},
+		},
 		protocol.CodeConsumeMessageDirectly: &protocol.ConsumeDirectlyResult{AutoCommit: true, ConsumeResult: "CR_SUCCESS"},
 	} {
 		member.Handle(code, func(r *remoting.Request) {
@@ -140,12 +155,14 @@ func joinDirectConsumer(t *testing.T, addr string) {
 			r.Reply(resp)
 		})
 	}
-	resp, err := member.Invoke(t.Context(), addr, &protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&protocol.HeartbeatData{
-		ClientID: "me", ConsumerDataSet: []protocol.ConsumerData{{
-			GroupName: "eager", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_FIRST_OFFSET",
-			SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "broker-a", SubString: "*", ExpressionType: protocol.ExpressionTag}},
-		}},
-	})})
+	resp, err := member.Invoke(t.Context(), addr,
+		&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&protocol.HeartbeatData{
+			ClientID: "me", ConsumerDataSet: []protocol.ConsumerData{{
+				GroupName: "eager", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING",
+				ConsumeFromWhere:    "CONSUME_FROM_FIRST_OFFSET",
+				SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "broker-a", SubString: "*", ExpressionType: protocol.ExpressionTag}},
+			}},
+		})})
 	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("heartbeat: %v %v", resp, err)
 	}
@@ -188,7 +205,10 @@ func TestNoProgress(t *testing.T) {
 	s := remoting.NewServer(remoting.ServerOptions{})
 	t.Cleanup(func() { _ = s.Close() })
 	s.Handle(protocol.CodePullMessage, func(r *remoting.Request) {
-		r.Reply(&protocol.Command{Status: protocol.RespPullRetryImmediately, Fields: fields("suggestWhichBrokerId", "0", "nextBeginOffset", "1", "minOffset", "0", "maxOffset", "5")})
+		r.Reply(&protocol.Command{
+			Status: protocol.RespPullRetryImmediately, Fields: fields("suggestWhichBrokerId", "0", "nextBeginOffset", "1",
+				"minOffset", "0", "maxOffset", "5"),
+		})
 	})
 	addr, err := s.Listen("127.0.0.1:0")
 	if err != nil {
@@ -260,7 +280,8 @@ func TestDumpCompactionLog(t *testing.T) {
 	host := netip.MustParseAddrPort("127.0.0.1:10911")
 	var file []byte
 	for _, body := range []string{"one", "two"} {
-		file = protocol.AppendMessage(file, &protocol.Message{Topic: "C", Body: []byte(body), Properties: "KEYS\x01k\x02", BornHost: host, StoreHost: host})
+		file = protocol.AppendMessage(file,
+			&protocol.Message{Topic: "C", Body: []byte(body), Properties: "KEYS\x01k\x02", BornHost: host, StoreHost: host})
 	}
 	file = append(file, 0, 0, 0, 100, 0xCB, 0xD4, 0x31, 0x94)
 	path := filepath.Join(t.TempDir(), "00000000000000000000")

@@ -27,9 +27,24 @@ var namesrvCommands = []command{
 		},
 		run: updateKV,
 	},
-	{name: "deleteKvConfig", summary: "delete a key-value entry at the name servers", flags: flags{kvNamespaceFlag, kvKeyFlag}, run: deleteKV},
-	{name: "wipeWritePerm", summary: "make a broker read-only in the routes", flags: flags{brokerNameFlag}, run: writePermCommand("wipe", admin.Client.WipeWritePerm)},
-	{name: "addWritePerm", summary: "make a broker writable in the routes again", flags: flags{brokerNameFlag}, run: writePermCommand("add", admin.Client.AddWritePerm)},
+	{
+		name:    "deleteKvConfig",
+		summary: "delete a key-value entry at the name servers",
+		flags:   flags{kvNamespaceFlag, kvKeyFlag},
+		run:     deleteKV,
+	},
+	{
+		name:    "wipeWritePerm",
+		summary: "make a broker read-only in the routes",
+		flags:   flags{brokerNameFlag},
+		run:     writePermCommand("wipe", admin.Client.WipeWritePerm),
+	},
+	{
+		name:    "addWritePerm",
+		summary: "make a broker writable in the routes again",
+		flags:   flags{brokerNameFlag},
+		run:     writePermCommand("add", admin.Client.AddWritePerm),
+	},
 	{name: "getNamesrvConfig", summary: "show the settings of the name servers", run: getNamesrvConfig},
 	{name: "updateNamesrvConfig", summary: "change a setting of the name servers", flags: settingFlags, run: updateNamesrvConfig},
 	{

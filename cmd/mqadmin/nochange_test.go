@@ -34,8 +34,13 @@ func TestNothingToChange(t *testing.T) {
 	entry := func(resource string) protocol.PolicyEntryInfo {
 		return protocol.PolicyEntryInfo{Resource: resource, Actions: []string{"Pub"}, Decision: "Allow"}
 	}
-	acl := &protocol.ACLInfo{Subject: "User:ann", Policies: []protocol.PolicyInfo{{PolicyType: "Default", Entries: []protocol.PolicyEntryInfo{entry("Topic:*"), entry("Group:g")}}}}
-	if resp, err := client.Invoke(t.Context(), broker, &protocol.Command{Code: protocol.CodeAuthCreateACL, Body: protocol.Marshal(acl)}); err != nil || resp.Err() != nil {
+	acl := &protocol.ACLInfo{
+		Subject: "User:ann", Policies: []protocol.PolicyInfo{
+			{PolicyType: "Default", Entries: []protocol.PolicyEntryInfo{entry("Topic:*"), entry("Group:g")}},
+		},
+	}
+	if resp, err := client.Invoke(t.Context(), broker,
+		&protocol.Command{Code: protocol.CodeAuthCreateACL, Body: protocol.Marshal(acl)}); err != nil || resp.Err() != nil {
 		t.Fatal(resp, err)
 	}
 	transcript(t, cluster.NameServer(), places, []step{

@@ -12,7 +12,10 @@ import (
 
 var (
 	resetGroupFlag = flag{"g", "group", "consumer group", required}
-	resetForceFlag = flag{"f", "force", "false: offsets may only decrease; default: true. Brokers of 5.x that set offsets themselves ignore it", boolValue}
+	resetForceFlag = flag{
+		"f", "force",
+		"false: offsets may only decrease; default: true. Brokers of 5.x that set offsets themselves ignore it", boolValue,
+	}
 )
 
 var offsetCommands = []command{
@@ -71,7 +74,8 @@ func (c *invocation) resetQueue(at int64) error {
 	topic := c.options["t"]
 	addr := c.options["b"]
 	queue := c.int32("q", 0)
-	c.printf("start reset consumer offset by specified, group[%s], topic[%s], queueId[%s], broker[%s], timestamp(string)[%s], timestamp(long)[%d]\n",
+	c.printf("start reset consumer offset by specified, group[%s], topic[%s], queueId[%s], broker[%s], "+
+		"timestamp(string)[%s], timestamp(long)[%d]\n",
 		group, topic, c.options["q"], addr, c.options["s"], at)
 	offset := c.int64("o", -1)
 	if c.has("o") && offset < 0 {
@@ -129,7 +133,11 @@ func (c *invocation) offsetAt(addr, topic string, queue int32, at int64) (int64,
 	if at == endOfQueue {
 		return clampOffset(c.node(addr).MaxOffset(c.ctx, &protocol.TopicQueueRequestHeader{Topic: topic, QueueID: queue}))
 	}
-	return clampOffset(c.node(addr).SearchOffset(c.ctx, &protocol.SearchOffsetRequestHeader{Topic: topic, QueueID: queue, Timestamp: at}))
+	return clampOffset(c.node(addr).SearchOffset(c.ctx, &protocol.SearchOffsetRequestHeader{
+		Topic:     topic,
+		QueueID:   queue,
+		Timestamp: at,
+	}))
 }
 
 // clampOffset turns the -1 that brokers report for an empty queue into 0.
@@ -157,7 +165,8 @@ func (c *invocation) resetOffsets(at int64) error {
 		return err
 	}
 	if c.has("s") {
-		c.printf("start reset consumer offset by specified, group[%s], topic[%s], force[%t], timestamp(string)[%s], timestamp(long)[%d]\n",
+		c.printf("start reset consumer offset by specified, group[%s], topic[%s], force[%t], timestamp(string)[%s], "+
+			"timestamp(long)[%d]\n",
 			group, topic, c.bool("f", true), c.options["s"], at)
 	}
 	c.printf("%-40s  %-40s  %-40s\n", "#brokerName", "#queueId", "#offset")
@@ -194,7 +203,8 @@ func (c *invocation) resetOffline(addrs []string, at int64) error {
 	last := "#rollbackOffset"
 	if c.has("s") {
 		last = "#resetOffset"
-		c.printf("reset consumer offset by specified consumerGroup[%s], topic[%s], force[%t], timestamp(string)[%s], timestamp(long)[%d]\n",
+		c.printf("reset consumer offset by specified consumerGroup[%s], topic[%s], force[%t], timestamp(string)[%s], "+
+			"timestamp(long)[%d]\n",
 			group, topic, force, c.options["s"], at)
 	}
 	c.printf("%-20s  %-20s  %-20s  %-20s  %-20s  %-20s\n", "#brokerName", "#queueId", "#brokerOffset", "#consumerOffset",

@@ -49,17 +49,18 @@ func (p *pullResult) atEnd() bool { return p.status == "NO_NEW_MSG" || p.status 
 // pull fetches messages from an offset on. Brokers filter by the hash of the tag, so it drops hash collisions.
 func (c *invocation) pull(q queue, group, tags string, offset, limit int64) (*pullResult, error) {
 	const batch = 32
-	resp, err := c.invoke(c.ctx, q.addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
-		ConsumerGroup:  group,
-		Topic:          q.Topic,
-		QueueID:        q.QueueID,
-		QueueOffset:    offset,
-		MaxMsgNums:     int32(min(batch, limit)),
-		SysFlag:        protocol.PullSubscription,
-		Subscription:   tags,
-		ExpressionType: protocol.ExpressionTag,
-		BrokerName:     q.BrokerName,
-	}}, pullStatuses)
+	resp, err := c.invoke(c.ctx, q.addr,
+		&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
+			ConsumerGroup:  group,
+			Topic:          q.Topic,
+			QueueID:        q.QueueID,
+			QueueOffset:    offset,
+			MaxMsgNums:     int32(min(batch, limit)),
+			SysFlag:        protocol.PullSubscription,
+			Subscription:   tags,
+			ExpressionType: protocol.ExpressionTag,
+			BrokerName:     q.BrokerName,
+		}}, pullStatuses)
 	if err != nil {
 		return nil, err
 	}

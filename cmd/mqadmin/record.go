@@ -111,9 +111,11 @@ func (m *message) String() string {
 	if m.property(protocol.PropTransactionPrepared) == "true" {
 		transaction = m.property(protocol.PropUniqKey)
 	}
-	return fmt.Sprintf("MessageExt [brokerName=%s, queueId=%d, storeSize=%d, queueOffset=%d, sysFlag=%d, bornTimestamp=%d, bornHost=/%s, "+
-		"storeTimestamp=%d, storeHost=/%s, msgId=%s, commitLogOffset=%d, bodyCRC=%d, reconsumeTimes=%d, preparedTransactionOffset=%d, "+
-		"toString()=Message{topic='%s', flag=%d, properties=%s, body=%s, transactionId='%s'}]",
+	return fmt.Sprintf(
+		"MessageExt [brokerName=%s, queueId=%d, storeSize=%d, queueOffset=%d, sysFlag=%d, bornTimestamp=%d, bornHost=/%s, "+
+			"storeTimestamp=%d, storeHost=/%s, msgId=%s, commitLogOffset=%d, bodyCRC=%d, reconsumeTimes=%d, "+
+			"preparedTransactionOffset=%d, "+
+			"toString()=Message{topic='%s', flag=%d, properties=%s, body=%s, transactionId='%s'}]",
 		m.broker, m.QueueID, m.StoreSize, m.QueueOffset, m.SysFlag, m.BornTimestamp, m.BornHost,
 		m.StoreTimestamp, m.StoreHost, m.offsetMsgID(), m.PhysicalOffset, m.BodyCRC, m.ReconsumeTimes, m.PreparedTransactionOffset,
 		m.Topic, m.Flag, m.formatProperties(), formatBytes(m.Body), transaction)

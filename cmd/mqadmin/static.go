@@ -260,7 +260,9 @@ func (c *invocation) toLogical(offsets map[protocol.MessageQueue]protocol.Offset
 }
 
 // logicalProgress returns a group's offsets in a logical queue, from the latest part in which it has committed.
-func logicalProgress(topic string, h statictopic.History, offsets map[protocol.MessageQueue]protocol.OffsetWrapper) protocol.OffsetWrapper {
+func logicalProgress(
+	topic string, h statictopic.History, offsets map[protocol.MessageQueue]protocol.OffsetWrapper,
+) protocol.OffsetWrapper {
 	last := h.At(math.MaxInt64)
 	sum := protocol.OffsetWrapper{BrokerOffset: statictopic.Logical(last, offsets[queueOf(topic, last)].BrokerOffset)}
 	for i := range h {

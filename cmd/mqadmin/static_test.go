@@ -33,7 +33,9 @@ func (s *shop) invokeLeader(queue int32, cmd *protocol.Command) *protocol.Comman
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		at := slices.IndexFunc(route.BrokerDatas, func(b protocol.BrokerData) bool { return b.BrokerName == statictopic.Leaders(&route)[queue] })
+		at := slices.IndexFunc(route.BrokerDatas, func(b protocol.BrokerData) bool {
+			return b.BrokerName == statictopic.Leaders(&route)[queue]
+		})
 		if at < 0 {
 			s.t.Fatalf("queue %d has no leader: %+v", queue, route)
 		}
@@ -57,9 +59,11 @@ func (s *shop) send(count int, last int64) {
 		var h protocol.SendMessageResponseHeader
 		for range count {
 			body := fmt.Sprintf("%d of %d", len(s.sent[queue]), queue)
-			resp := s.invokeLeader(queue, &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
-				ProducerGroup: "P", Topic: "Static", DefaultTopic: protocol.TopicAutoCreate, QueueID: queue, BornTimestamp: time.Now().UnixMilli(),
-			}})
+			resp := s.invokeLeader(queue,
+				&protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
+					ProducerGroup: "P", Topic: "Static", DefaultTopic: protocol.TopicAutoCreate, QueueID: queue,
+					BornTimestamp: time.Now().UnixMilli(),
+				}})
 			if resp.Status != protocol.RespSuccess || h.Decode(resp.Fields) != nil {
 				s.t.Fatalf("send to queue %d: %d %s", queue, resp.Status, resp.Remark)
 			}
@@ -78,7 +82,8 @@ func (s *shop) consume(group string, knows int) {
 	for queue := range int32(2) {
 		about := []string{"consumerGroup", group, "topic", "Static", "queueId", fmt.Sprint(queue)}
 		offset := int64(0)
-		if resp := s.invokeLeader(queue, &protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: fields(about...)}); resp.Status == protocol.RespSuccess {
+		if resp := s.invokeLeader(queue,
+			&protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: fields(about...)}); resp.Status == protocol.RespSuccess {
 			var h protocol.OffsetResponseHeader
 			if err := h.Decode(resp.Fields); err != nil {
 				s.t.Fatal(err)
@@ -108,7 +113,9 @@ func (s *shop) consume(group string, knows int) {
 		if !slices.Equal(got, want) {
 			s.t.Errorf("group %s got %v of queue %d, want %v", group, got, queue, want)
 		}
-		s.invokeLeader(queue, &protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fields(append(about, "commitOffset", fmt.Sprint(offset))...)})
+		s.invokeLeader(queue, &protocol.Command{
+			Code: protocol.CodeUpdateConsumerOffset, Fields: fields(append(about, "commitOffset", fmt.Sprint(offset))...),
+		})
 	}
 }
 
@@ -127,7 +134,8 @@ func TestStaticTopic(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	written := regexp.MustCompile(`^The old mapping data is written to file (\S+/Static-\d+\.before)\nThe new mapping data is written to file (\S+/Static-\d+\.after)\n$`)
+	written := regexp.MustCompile(
+		`^The old mapping data is written to file (\S+/Static-\d+\.before)\nThe new mapping data is written to file (\S+/Static-\d+\.after)\n$`)
 	do := func(line string) (plan string) {
 		t.Helper()
 		out, code := execute(t, line+" -t Static -n "+s.names)

@@ -172,7 +172,9 @@ func topicStatus(c *invocation) error {
 
 // queueRanges returns the offset range of each queue of a topic, and its send rate. If some brokers fail, it
 // returns the partial result with the error.
-func (c *invocation) queueRanges(addrs []string, topic string) (queues map[protocol.MessageQueue]protocol.TopicOffset, perSecond float64, err error) {
+func (c *invocation) queueRanges(
+	addrs []string, topic string,
+) (queues map[protocol.MessageQueue]protocol.TopicOffset, perSecond float64, err error) {
 	queues = map[protocol.MessageQueue]protocol.TopicOffset{}
 	err = forEach(addrs, func(addr string) error {
 		part, err := c.node(addr).TopicStats(c.ctx, topic)
@@ -212,7 +214,9 @@ func (c *invocation) topics() ([]string, error) {
 
 // consumersOf returns the groups that consume a topic, as one of its brokers knows them, sorted.
 func (c *invocation) consumersOf(topic string) ([]string, error) {
-	groups, err := queryFirstBroker(c, topic, func(addr string) ([]string, error) { return c.node(addr).GroupsOfTopic(c.ctx, topic) })
+	groups, err := queryFirstBroker(c, topic, func(addr string) ([]string, error) {
+		return c.node(addr).GroupsOfTopic(c.ctx, topic)
+	})
 	slices.Sort(groups)
 	return groups, err
 }
@@ -519,7 +523,9 @@ func (c *invocation) putBrokerOrderConf(addr string, t *protocol.CreateTopicRequ
 	}
 	name := brokers[i].name
 	queues := fmt.Sprintf("%s:%d", name, t.WriteQueueNums)
-	all := slices.DeleteFunc(strings.Split(before, ";"), func(one string) bool { return one == "" || strings.HasPrefix(one, name+":") })
+	all := slices.DeleteFunc(strings.Split(before, ";"), func(one string) bool {
+		return one == "" || strings.HasPrefix(one, name+":")
+	})
 	all = append(all, queues)
 	slices.Sort(all)
 	return c.confirm(c.putKV(orderTopicNamespace, t.Topic, strings.Join(all, ";")),

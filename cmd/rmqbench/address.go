@@ -18,7 +18,8 @@ var addressKeys = []string{"namesrv", "endpoint"}
 func registerAddressFlags(flags *pflag.FlagSet) {
 	flags.StringP("namesrv", "n", "",
 		"`HOST:PORT` of a running cluster's name servers, separated by semicolons (default "+envNameServers+", if no target is named)")
-	flags.String("endpoint", "", "`HOST:PORT` of a running cluster's proxy, or of its brokers with a --profile such as kafka-external")
+	flags.String("endpoint", "",
+		"`HOST:PORT` of a running cluster's proxy, or of its brokers with a --profile such as kafka-external")
 }
 
 // hasKey reports whether one of the path=value entries has this path.

@@ -49,8 +49,10 @@ func newCapacity(s *state) *cobra.Command {
 			"Exit codes: 0 a rate was found, 1 the search did not finish, 2 invalid usage or input,\n" +
 			"97 no rate could be proven, 98 nothing could be measured, 99 no rate meets the thresholds, or\n" +
 			"messages were lost or damaged at any rate.",
-		Example: "  rmqbench capacity flashsale.yaml --threshold 'rush.send.p99<=20ms' --threshold 'lost==0' --threshold 'lag bounded'\n" +
-			"  rmqbench capacity steady.yaml --driver wire --threshold 'steady.send.p99<=5ms' --set scale=0.5 --target 200k/s --retention 72h\n" +
+		Example: "  rmqbench capacity flashsale.yaml --threshold 'rush.send.p99<=20ms' --threshold 'lost==0' --threshold " +
+			"'lag bounded'\n" +
+			"  rmqbench capacity steady.yaml --driver wire --threshold 'steady.send.p99<=5ms' --set scale=0.5 --target 200k/s " +
+			"--retention 72h\n" +
 			"  rmqbench capacity my.yaml --namesrv 10.0.0.1:9876 --max-rate 50k/s --threshold 'send.p99<=50ms'",
 		Args:              oneArgument(i18n.Sprintf("WORKLOAD, for example: rmqbench capacity flashsale.yaml")),
 		ValidArgsFunction: s.completeWorkload,
@@ -58,7 +60,8 @@ func newCapacity(s *state) *cobra.Command {
 		RunE:              func(cmd *cobra.Command, args []string) error { return s.capacity(args[0], f) },
 	}
 	flags := cmd.Flags()
-	flags.StringArrayVar(&f.thresholds, "threshold", nil, "`THRESHOLD`, such as 'rush.send.p99<=20ms' or 'lag bounded'; may be repeated")
+	flags.StringArrayVar(&f.thresholds, "threshold", nil,
+		"`THRESHOLD`, such as 'rush.send.p99<=20ms' or 'lag bounded'; may be repeated")
 	flags.StringVar(&f.run.profile, "profile", profiles.DefaultName, "`NAME|FILE` of the target's profile; see rmqbench list")
 	flags.StringVar(&f.run.driver, "driver", runner.AutoDriver, driverHelp)
 	flags.StringArrayVar(&f.run.set, "set", nil, "`path=value`, as for run; scale=0.2 makes each step a fifth as long")
@@ -93,7 +96,8 @@ func (f *capacityFlags) planInputs() (results.CapacityInputs, error) {
 	var err error
 	if f.target != "" {
 		if in.Target, err = workloads.ParseRate(f.target); err != nil || in.Target <= 0 || in.Target > maxPlanRate {
-			return in, flagError("target", f.target, err, i18n.Sprintf("a rate above 0 and up to a billion per second, for example 200k/s"))
+			return in, flagError("target", f.target, err,
+				i18n.Sprintf("a rate above 0 and up to a billion per second, for example 200k/s"))
 		}
 	}
 	if in.Headroom, err = workloads.ParseShare(f.headroom); err != nil || in.Headroom < 0 || in.Headroom > 0.95 {
@@ -154,7 +158,9 @@ func (s *state) capacity(workload string, f *capacityFlags) error {
 		return s.dryRunSearch(search, config)
 	}
 	_, isTerminal := s.terminalOptions(s.stdout)
-	p := &stepPrinter{runPrinter{s: s, flags: &runFlags{quiet: f.run.quiet || f.run.json}, brief: !isTerminal, silent: true}, f.run.json}
+	p := &stepPrinter{
+		runPrinter{s: s, flags: &runFlags{quiet: f.run.quiet || f.run.json}, brief: !isTerminal, silent: true}, f.run.json,
+	}
 	ctx := s.stop.listen()
 	stop, err := s.startFleet(ctx, f.run.fleet)
 	if err != nil {
@@ -184,7 +190,8 @@ func (s *state) dryRunSearch(search *capacity.Search, config capacity.Config) er
 		"It makes about %d runs, which take %s, and more on an unsteady target. No run begins that would end after --max-time %s.\n"+
 		"%sNothing was started.\n",
 		describeTarget(search.Job()), strings.Join(e.Thresholds, " · "), e.Phase, locale.Rate(e.FirstRate), limit,
-		e.Runs, took, config.MaxTime, i18n.Sprintf("%s%s", unboundedNote(search.Job().Plan), asLines(describeFilesAndCommands(search.Job()))))
+		e.Runs, took, config.MaxTime, i18n.Sprintf("%s%s", unboundedNote(search.Job().Plan),
+			asLines(describeFilesAndCommands(search.Job()))))
 }
 
 // stepPrinter is the capacity.Observer that prints the progress of a search.

@@ -21,7 +21,8 @@ phases:
 limits: {interval: 100ms, lateness: 10s}
 `)
 	out := filepath.Join(dir, "search")
-	stdout, stderr, code := execute(t, "capacity", sale, "--driver", "wire", "--out", out, "--tolerance", "10%", "--outage", "0", "--threshold", "lag bounded")
+	stdout, stderr, code := execute(t, "capacity", sale, "--driver", "wire", "--out", out, "--tolerance", "10%",
+		"--outage", "0", "--threshold", "lag bounded")
 	c, err := results.OpenCapacity(out)
 	if err != nil || code != exitOK {
 		t.Fatalf("exit code %d, %v\n%s\n%s", code, err, stdout, stderr)

@@ -51,33 +51,48 @@ phases:
 		args       []string
 	}{
 		{"no workload", "want WORKLOAD", nil},
-		{"a phase that is not there", "there is no phase `ruhs`; did you mean `rush`?", []string{sale, "--threshold", "ruhs.send.p99<=20ms"}},
+		{"a phase that is not there", "there is no phase `ruhs`; did you mean `rush`?",
+			[]string{sale, "--threshold", "ruhs.send.p99<=20ms"}},
 		{"a lag with a limit", "the threshold for a lag is `lag bounded`", []string{sale, "--threshold", "rush.lag<=1000"}},
 		{"a trend of a phase that is not there", "there is no phase `ruhs`", []string{sale, "--threshold", "ruhs.lag bounded"}},
 		{"no threshold", "give one with --threshold", []string{sale}},
 		{"no open loop", "traces, closed loops and `max` have no rate to set", []string{closed, "--threshold", "send.p99<=20ms"}},
-		{"no samples of replies", "`reply` needs requests, and no producer group sends any", []string{sale, "--threshold", "rush.reply.p99<=20ms"}},
-		{"no samples of a silent phase", "nothing is sent in phase `drain`, so `p99` has no value there", []string{sale, "--threshold", "drain.send.p99<=20ms"}},
-		{"no samples of a silent group", "no message of group `desk` is sent in phase `rush`", []string{two, "--threshold", "rush.desk.send.p99<=20ms"}},
+		{"no samples of replies", "`reply` needs requests, and no producer group sends any",
+			[]string{sale, "--threshold", "rush.reply.p99<=20ms"}},
+		{"no samples of a silent phase", "nothing is sent in phase `drain`, so `p99` has no value there",
+			[]string{sale, "--threshold", "drain.send.p99<=20ms"}},
+		{"no samples of a silent group", "no message of group `desk` is sent in phase `rush`",
+			[]string{two, "--threshold", "rush.desk.send.p99<=20ms"}},
 		{"a warm-up", "`warm-up` is a warm-up phase", []string{two, "--threshold", "warm-up.send.p99<=20ms"}},
 		{"the lag of a warm-up", "`warm-up` is a warm-up", []string{two, "--threshold", "warm-up.lag bounded"}},
 		{"no retention", "--retention 0s: want a time above 0", []string{sale, "--threshold", "lost==0", "--retention", "0s"}},
-		{"no backlog of a silent phase", "there would be no backlog: nothing is sent in phase drain", []string{sale, "--threshold", "drain.lag bounded"}},
-		{"a window with too few messages", "at 300/s, the highest rate allowed, a threshold `per` window has too few messages", []string{sale, "--threshold", "rush.send.p99<=20ms per 100ms", "--max-rate", "300/s"}},
+		{"no backlog of a silent phase", "there would be no backlog: nothing is sent in phase drain",
+			[]string{sale, "--threshold", "drain.lag bounded"}},
+		{"a window with too few messages", "at 300/s, the highest rate allowed, a threshold `per` window has too few messages",
+			[]string{sale, "--threshold", "rush.send.p99<=20ms per 100ms", "--max-rate", "300/s"}},
 		{"no consumers", "there would be no backlog: the workload has no consumers", []string{"steady", "--threshold", "lag bounded"}},
 		{"a fault that nobody makes", "needs a fault `kill`, and no phase has one", []string{sale, "--threshold", "kill.server<=5s"}},
-		{"a fault that nobody consumes after", "needs a consumer group, and there is none", []string{"steady", "--set", struck, "--threshold", "kill.consume<=5s"}},
-		{"a fault without consumers", "one step takes up to", []string{"steady", "--set", struck, "--threshold", "kill.server<=5s", "--max-time", "2s"}},
-		{"an external target without a bound", "add --max-rate", []string{sale, "--threshold", "lost==0", "--profile", "external", "--set", "namesrv=127.0.0.1:1"}},
-		{"a rate that is none", "--max-rate 20: a rate needs a unit: `20`; did you mean `20/s`?", []string{sale, "--threshold", "lost==0", "--max-rate", "20"}},
-		{"a target that nobody has", "--target 1e300/s: want a rate above 0 and up to a billion", []string{sale, "--threshold", "lost==0", "--target", "1e300/s"}},
+		{"a fault that nobody consumes after", "needs a consumer group, and there is none",
+			[]string{"steady", "--set", struck, "--threshold", "kill.consume<=5s"}},
+		{"a fault without consumers", "one step takes up to",
+			[]string{"steady", "--set", struck, "--threshold", "kill.server<=5s", "--max-time", "2s"}},
+		{"an external target without a bound", "add --max-rate",
+			[]string{sale, "--threshold", "lost==0", "--profile", "external", "--set", "namesrv=127.0.0.1:1"}},
+		{"a rate that is none", "--max-rate 20: a rate needs a unit: `20`; did you mean `20/s`?",
+			[]string{sale, "--threshold", "lost==0", "--max-rate", "20"}},
+		{"a target that nobody has", "--target 1e300/s: want a rate above 0 and up to a billion",
+			[]string{sale, "--threshold", "lost==0", "--target", "1e300/s"}},
 		{"a tolerance that is none", "--tolerance 0%: want a share", []string{sale, "--threshold", "lost==0", "--tolerance", "0%"}},
-		{"a headroom that leaves nothing", "--headroom 100%: want a share", []string{sale, "--threshold", "lost==0", "--headroom", "100%"}},
-		{"a retention without a unit", "--retention 3: a time needs a unit", []string{sale, "--threshold", "lost==0", "--retention", "3"}},
-		{"an outage without an end", "--outage 4000d: want a time of up to ten years", []string{sale, "--threshold", "lost==0", "--outage", "4000d"}},
+		{"a headroom that leaves nothing", "--headroom 100%: want a share",
+			[]string{sale, "--threshold", "lost==0", "--headroom", "100%"}},
+		{"a retention without a unit", "--retention 3: a time needs a unit",
+			[]string{sale, "--threshold", "lost==0", "--retention", "3"}},
+		{"an outage without an end", "--outage 4000d: want a time of up to ten years",
+			[]string{sale, "--threshold", "lost==0", "--outage", "4000d"}},
 		{"too little time", "one step takes up to", []string{sale, "--threshold", "lost==0", "--max-time", "2s"}},
 		{"a directory of somebody else", "holds other files and no search", []string{sale, "--threshold", "lost==0", "--out", other}},
-		{"a damaged search", "not a capacity search that this rmqbench can read", []string{sale, "--threshold", "lost==0", "--out", damaged, "--resume"}},
+		{"a damaged search", "not a capacity search that this rmqbench can read",
+			[]string{sale, "--threshold", "lost==0", "--out", damaged, "--resume"}},
 		{"nothing to resume", "add its --out", []string{sale, "--threshold", "lost==0", "--resume"}},
 	}
 	for _, tt := range tests {
@@ -160,7 +175,8 @@ func TestCapacityUnsaved(t *testing.T) {
 	s := &state{getenv: func(string) string { return "" }}
 	c := &results.Capacity{Phase: "rush", Result: results.CapacityResult{End: "found", Rate: 2000, Missed: 2100}}
 	err := s.printCapacity(c, filepath.Join(t.TempDir(), "gone"), new(capacityFlags))
-	if err == nil || strings.Contains(err.Error(), "\n") || !strings.Contains(s.summary, "met at up to 2,000/s") || strings.Contains(s.summary, "Report:") {
+	if err == nil || strings.Contains(err.Error(), "\n") || !strings.Contains(s.summary, "met at up to 2,000/s") ||
+		strings.Contains(s.summary, "Report:") {
 		t.Errorf("%v, printed %s", err, s.summary)
 	}
 }

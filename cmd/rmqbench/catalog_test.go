@@ -191,7 +191,8 @@ func (s *sourceTexts) addRejections() {
 		s.addFormat("rejection."+strings.TrimSpace(id)+".help", "", place)
 	}
 	s.scanFiles("../../workloads/internal/load/internal/recorder/*.go", `\bID: +"(\w+)"`, add)
-	s.scanFiles("../../workloads/internal/drivers/rocketmq/rejections.go", `\{(\d+),( )"[^"]*", "([^"]*)"`, add) // the code and the kind
+	// the code and the kind
+	s.scanFiles("../../workloads/internal/drivers/rocketmq/rejections.go", `\{(\d+),( )"[^"]*", "([^"]*)"`, add)
 	for code := range int32(60_000) {
 		if e, ok := (grpcapi.Protocol{}).Explain(code, ""); ok {
 			add(e.ID, "grpcapi")
@@ -212,9 +213,11 @@ var storedTerms = []string{
 // addTerms adds the values that runs store, and the drivers' own remarks on sends.
 func (s *sourceTexts) addTerms() {
 	words := []string{
-		results.StepSilent, results.StepDetected, results.StepElected, results.StepSwitched, results.StepPublished, results.StepServed, results.StepLearned,
+		results.StepSilent, results.StepDetected, results.StepElected, results.StepSwitched, results.StepPublished,
+		results.StepServed, results.StepLearned,
 		results.StepAcknowledged, results.StepReadable, results.StepConsumed, results.StepLed, "controllers",
-		results.KindLost, results.KindDuplicated, results.KindOutOfOrder, results.KindCorrupt, results.KindForeign, results.KindMisrouted, results.KindVisible,
+		results.KindLost, results.KindDuplicated, results.KindOutOfOrder, results.KindCorrupt, results.KindForeign,
+		results.KindMisrouted, results.KindVisible,
 		results.KindEarly, results.KindNotReplayed, "failed (kind not known)", faults.Master,
 	}
 	for _, a := range faults.Actions() {
@@ -330,7 +333,9 @@ func TestChineseCatalog(t *testing.T) {
 		case use.isFormat && (!slices.Equal(formatArguments(english), formatArguments(chinese)) ||
 			strings.Contains(i18n.Verb.ReplaceAllString(chinese, ""), "%")):
 			t.Errorf("%s: %q must use each argument of %q once; reorder them with %%[2]s", place, chinese, english)
-		case slices.ContainsFunc(flagNames.FindAllString(english, -1), func(flag string) bool { return !strings.Contains(chinese, flag) }):
+		case slices.ContainsFunc(flagNames.FindAllString(english, -1), func(flag string) bool {
+			return !strings.Contains(chinese, flag)
+		}):
 			t.Errorf("%s: %q lacks a flag that %q names", place, chinese, english)
 		}
 	}

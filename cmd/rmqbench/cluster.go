@@ -115,7 +115,8 @@ func (s *state) printCluster(status *daemon.Status, asJSON bool) error {
 	lines := []i18n.Message{i18n.Table(w.Message())}
 	for _, n := range status.Nodes {
 		if e := n.Endpoints; e != nil {
-			lines = append(lines, i18n.Sprintf("endpoints of %s: %s (gRPC), %s (remoting)\n", n.Name, e[profiles.GRPC], e[profiles.Remoting]))
+			lines = append(lines,
+				i18n.Sprintf("endpoints of %s: %s (gRPC), %s (remoting)\n", n.Name, e[profiles.GRPC], e[profiles.Remoting]))
 		}
 	}
 	for _, f := range status.Faults {
@@ -190,12 +191,15 @@ func newClusterFault(s *state, dir *string) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.DurationVar(&f.duration, "for", 0, "`TIME` after which the fault ends by itself, for example 5s")
-	flags.StringArrayVar(&f.from, "from", nil, "`PEER` at the other end of a link: a target, a role in quotes, or clients; may be repeated")
-	flags.StringVar(&f.way, "way", "", "direction to impair, `WAY`: out (what the target sends) or in (what it receives); default both")
+	flags.StringArrayVar(&f.from, "from", nil,
+		"`PEER` at the other end of a link: a target, a role in quotes, or clients; may be repeated")
+	flags.StringVar(&f.way, "way", "",
+		"direction to impair, `WAY`: out (what the target sends) or in (what it receives); default both")
 	flags.DurationVar(&f.by, "by", 0, "`TIME` that delay and slowDisk add, for example 50ms")
 	flags.StringVar(&f.share, "share", "", "`PERCENT` of the packets that loss drops, for example 5%")
 	flags.StringVar(&f.files, "files", "", "`PATTERN` in the node's data directory for corrupt (default the commit log)")
-	flags.StringVar(&f.damage, "damage", "", "`KIND` of damage that corrupt does to each file: bitflip (default), truncate or delete")
+	flags.StringVar(&f.damage, "damage", "",
+		"`KIND` of damage that corrupt does to each file: bitflip (default), truncate or delete")
 	flags.BoolVar(&f.wait, "wait", false, "return when the fault is over and the node serves again")
 	flags.BoolVar(&f.json, "json", false, "print JSON")
 	return cmd
@@ -227,7 +231,8 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 	partial := slices.IndexFunc(f.from, func(peer string) bool { return slices.Contains(roleWords, peer) })
 	switch { // checked here so that the errors can name the flags
 	case partial >= 0 && len(args) > 2 && !fault.ByRole(): // the rest of the role is among the arguments
-		return fault, i18n.Errorf("--from %s: put the words of a role in quotes, for example --from 'master of broker-a'", f.from[partial])
+		return fault, i18n.Errorf("--from %s: put the words of a role in quotes, for example --from 'master of broker-a'",
+			f.from[partial])
 	case fault.By <= 0 && (fault.Action == faults.Delay || fault.Action == faults.SlowDisk):
 		return fault, i18n.Errorf("%s needs --by, for example --by 50ms", fault.Action)
 	case fault.Action == faults.Loss && f.share == "":
@@ -240,7 +245,8 @@ func (f *faultFlags) fault(args []string) (faults.Fault, error) {
 
 // lastingActions stay in effect until they are repaired.
 var lastingActions = []faults.Action{
-	faults.Kill, faults.Stop, faults.Freeze, faults.PowerCut, faults.Partition, faults.Delay, faults.Loss, faults.FullDisk, faults.SlowDisk,
+	faults.Kill, faults.Stop, faults.Freeze, faults.PowerCut, faults.Partition, faults.Delay, faults.Loss, faults.FullDisk,
+	faults.SlowDisk,
 }
 
 func (s *state) injectFault(ctx context.Context, dir string, fault faults.Fault, f faultFlags) error {

@@ -77,7 +77,8 @@ func (f *compareFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.out, "out", "",
 		"directory of the series (default below results/runs); for finished runs, the `PATH` of the page (default "+compareFile+")")
 	flags.BoolVar(&f.resume, "resume", false, "keep the complete runs in --out, and make the missing ones")
-	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and a one-line conclusion, or the output of --markdown, --csv or --json")
+	flags.BoolVarP(&f.quiet, "quiet", "q", false,
+		"print only errors and a one-line conclusion, or the output of --markdown, --csv or --json")
 	flags.BoolVar(&f.json, "json", false, "print JSON")
 }
 
@@ -89,10 +90,12 @@ func (s *state) registerCompareFlags(cmd *cobra.Command, f *compareFlags) {
 	flags := cmd.Flags()
 	flags.StringArrayVar(&f.vary, "vary", nil,
 		"`KEY=VALUE,VALUE`: a variant for each value of a broker setting or of a --set path; may be repeated")
-	flags.DurationVar(&f.coolDown, "cool-down", defaultCoolDown, "longest wait before a run for the machine to become idle; 0s: do not wait")
+	flags.DurationVar(&f.coolDown, "cool-down", defaultCoolDown,
+		"longest wait before a run for the machine to become idle; 0s: do not wait")
 	flags.BoolVar(&f.aa, "aa", false, "compare one target with itself, to measure the noise floor of this machine")
 	flags.StringVar(&f.minEffect, "min-effect", "5%", "smallest `CHANGE` that counts as a difference")
-	flags.StringVar(&f.metric, "metric", "", "`NAME` of the primary metric, for example rush.send.p99 (default: chosen by the workload)")
+	flags.StringVar(&f.metric, "metric", "",
+		"`NAME` of the primary metric, for example rush.send.p99 (default: chosen by the workload)")
 	f.percentiles.register(flags)
 	flags.BoolVar(&f.force, "force", false, "compare runs of different workloads, seeds or machines anyway, with a warning")
 	flags.BoolVar(&f.markdown, "markdown", false, "print Markdown")
@@ -105,7 +108,9 @@ func (s *state) registerCompareFlags(cmd *cobra.Command, f *compareFlags) {
 }
 
 // completeCompared completes finished runs, and for the first argument also workloads.
-func (s *state) completeCompared(cmd *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
+func (s *state) completeCompared(
+	cmd *cobra.Command, args []string, toComplete string,
+) ([]cobra.Completion, cobra.ShellCompDirective) {
 	runs, _ := completeRuns(cmd, args, toComplete)
 	if len(args) > 0 {
 		return runs, cobra.ShellCompDirectiveDefault
@@ -115,7 +120,8 @@ func (s *state) completeCompared(cmd *cobra.Command, args []string, toComplete s
 
 // newRunFlags do not apply to a comparison of finished runs.
 var newRunFlags = []string{
-	"profile", "namesrv", "endpoint", "driver", "set", "vary", "repeat", "data", "resume", "dry-run", "cool-down", "on", "generators",
+	"profile", "namesrv", "endpoint", "driver", "set", "vary", "repeat", "data", "resume", "dry-run", "cool-down", "on",
+	"generators",
 	"allow-pod-faults", "pprof", "ui",
 }
 
@@ -178,7 +184,8 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 			own.out = filepath.Join(root, strings.TrimSuffix(filepath.Base(name), ".yaml"))
 		}
 		if slices.ContainsFunc(all, func(t *interleavedSeries) bool { return t.out == own.out }) {
-			return usagef("two workloads would be saved in one directory, %s: name each of them once, and give the files different names", own.out)
+			return usagef("two workloads would be saved in one directory, %s: name each of them once, and give the files different names",
+				own.out)
 		}
 		t, err := s.prepareComparison(name, own, opt)
 		if err != nil {
@@ -213,7 +220,9 @@ func (s *state) compareWorkloads(names []string, f *compareFlags, opt compare.Op
 func groupBySettings(all []*interleavedSeries) {
 	given := slices.Clone(all)
 	rank := func(t *interleavedSeries) int {
-		return slices.IndexFunc(given, func(o *interleavedSeries) bool { return maps.Equal(o.jobs[0].Plan.Broker, t.jobs[0].Plan.Broker) })
+		return slices.IndexFunc(given, func(o *interleavedSeries) bool {
+			return maps.Equal(o.jobs[0].Plan.Broker, t.jobs[0].Plan.Broker)
+		})
 	}
 	slices.SortStableFunc(all, func(a, b *interleavedSeries) int { return rank(a) - rank(b) })
 }
@@ -229,7 +238,8 @@ func (s *state) prepareComparison(workload string, f *compareFlags, opt compare.
 	case f.aa && len(t.jobs) > 1:
 		return nil, usagef("--aa compares one target with itself: name one target, and vary nothing")
 	case !f.aa && len(t.jobs) < 2:
-		return nil, usagef("there is nothing to compare: name two targets with --profiles A,B, settings with --vary KEY=VALUE,VALUE, or --aa")
+		return nil, usagef(
+			"there is nothing to compare: name two targets with --profiles A,B, settings with --vary KEY=VALUE,VALUE, or --aa")
 	}
 	if err := t.checkMetric(f.metric); err != nil {
 		return nil, usageError(err)
@@ -248,7 +258,8 @@ func explainNotFound(name string, err error) error {
 	if !errors.As(err, new(*workloads.NotFoundError)) {
 		return err
 	}
-	return usagef("%s is neither a run nor a workload: name a WORKLOAD (see `rmqbench list`), or the directories of at least two runs", name)
+	return usagef(
+		"%s is neither a run nor a workload: name a WORKLOAD (see `rmqbench list`), or the directories of at least two runs", name)
 }
 
 func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options) error {
@@ -266,7 +277,8 @@ func (s *state) compareRuns(args []string, f *compareFlags, opt compare.Options)
 	case err != nil:
 		return usageError(err)
 	case len(c.Differences()) == 0:
-		err := usagef("these runs have no metric in common: one variant measured nothing, or has different phases; see `rmqbench report RUN`")
+		err := usagef(
+			"these runs have no metric in common: one variant measured nothing, or has different phases; see `rmqbench report RUN`")
 		return worseOutcome(err, worstRunError(recs))
 	}
 	if err := replaceGenerated(out, c.HTML); err != nil {

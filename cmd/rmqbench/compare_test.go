@@ -22,11 +22,14 @@ func writeTwoSeries(t *testing.T, edit func(target string, run int, r *results.R
 		for run := range 5 {
 			p50 := int64(1000*(1+i) + 10*run)
 			r := results.Run{
-				Started: testNow.Add(time.Duration(2*run+(i+run)%2) * time.Minute), Driver: "wire", Profile: results.Profile{Name: target, Kind: "go"},
+				Started: testNow.Add(time.Duration(2*run+(i+run)%2) * time.Minute), Driver: "wire", Profile: results.Profile{
+					Name: target, Kind: "go",
+				},
 				Workload:    results.Workload{Name: "w", SHA256: strings.Repeat("ab", 32), Seed: 1},
 				Environment: results.Environment{Cores: 2, CPU: "x"}, Verdict: results.Verdict{Status: results.Valid},
-				Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 200, Count: 200, Rate: 200,
-					Latency: results.Latency{Count: 200, P50: us(p50), P99: us(2 * p50), Max: 3 * p50}}}}},
+				Phases: []results.Phase{{Name: "rush", EndMillis: 1000,
+					Operations: []results.Operation{{Name: results.OpSend, Planned: 200, Count: 200, Rate: 200,
+						Latency: results.Latency{Count: 200, P50: us(p50), P99: us(2 * p50), Max: 3 * p50}}}}},
 			}
 			r.Finished = r.Started.Add(time.Second)
 			if edit != nil {
@@ -51,7 +54,8 @@ func TestCompareSeries(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(root, "go-single-wire", "6-incomplete"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(root, "go-single-wire", "1", results.ReportFile), nil, 0o600); err != nil { // the others have none
+	// the others have none
+	if err := os.WriteFile(filepath.Join(root, "go-single-wire", "1", results.ReportFile), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	page := filepath.Join(root, "page.html")
@@ -59,10 +63,15 @@ func TestCompareSeries(t *testing.T) {
 		flag string
 		want []string
 	}{
-		{"--metric=rush.send.p99", []string{"java-single's rush.send.p99 is 1.9", "Worse java-single's", "Worse in 2 metrics: rush.send.p50 and rush.send.p99.", "and so are excluded: 1."}},
+		{"--metric=rush.send.p99", []string{
+			"java-single's rush.send.p99 is 1.9", "Worse java-single's", "Worse in 2 metrics: rush.send.p50 and rush.send.p99.",
+			"and so are excluded: 1.",
+		}},
 		{"--quiet", []string{"java-single's rush.send.p99 is 1.9"}},
 		{"--markdown", []string{"## go-single against java-single", "| Send p50 ↓ | 1.02 ms | 2.02 ms | 1.98×"}},
-		{"--json", []string{`"variants":["go-single","java-single"]`, `"metric":"rush.send.p50"`, `"median":2020,`, `"ratio":1.98`, `"result":"worse"`}},
+		{"--json", []string{
+			`"variants":["go-single","java-single"]`, `"metric":"rush.send.p50"`, `"median":2020,`, `"ratio":1.98`, `"result":"worse"`,
+		}},
 		{"--csv", []string{"side,Target,metric", "java-single,java-single,rush.send.p50,rush,us,lower,5,2020,1.98"}},
 	} {
 		stdout, stderr, code := execute(t, "compare", root, "--out", page, tt.flag)
@@ -96,7 +105,8 @@ func TestSeriesOfArchives(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, run := range []string{"1", "2", "3", "4", "5"} {
-			if _, stderr, code := execute(t, "export", filepath.Join(runs, series, run), "--format", "archive", "--out", filepath.Join(kept, day, run+results.ArchiveSuffix)); code != 0 {
+			if _, stderr, code := execute(t, "export", filepath.Join(runs, series, run), "--format", "archive", "--out",
+				filepath.Join(kept, day, run+results.ArchiveSuffix)); code != 0 {
 				t.Fatal(stderr)
 			}
 		}
@@ -140,7 +150,8 @@ func TestCompareBadInput(t *testing.T) {
 	good := writeTwoSeries(t, nil)
 	seeds := writeTwoSeries(t, func(target string, _ int, r *results.Run) { r.Workload.Seed = uint64(len(target)) })
 	broken := writeTwoSeries(t, nil)
-	if err := os.WriteFile(filepath.Join(broken, "go-single-wire", "3", results.RunFile), []byte(`{"schema":"rmq`), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(broken, "go-single-wire", "3", results.RunFile), []byte(`{"schema":"rmq`),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	headless := writeTwoSeries(t, nil)
@@ -214,7 +225,8 @@ func TestNoPage(t *testing.T) {
 	t.Parallel()
 	root := writeTwoSeries(t, nil)
 	for _, out := range []string{os.DevNull, writeFile(t, t.TempDir(), "page", "")} {
-		if stdout, stderr, code := execute(t, "compare", root, "--quiet", "--out", out); code != 0 || !strings.Contains(stdout, "java-single's") {
+		if stdout, stderr, code := execute(t, "compare", root, "--quiet", "--out", out); code != 0 ||
+			!strings.Contains(stdout, "java-single's") {
 			t.Errorf("--out %s: exit code %d: %s%s", out, code, stdout, stderr)
 		}
 	}
@@ -227,8 +239,10 @@ func TestNoPage(t *testing.T) {
 func TestTargetsOneByOne(t *testing.T) {
 	t.Parallel()
 	for _, command := range []string{"run", "compare"} {
-		stdout, stderr, code := execute(t, command, "smoke.yaml", "--dry-run", "--repeat", "1", "--profile", "go-single", "--profile", "java-single", "--driver", "wire", "--driver", "client-go")
-		if code != 0 || !strings.HasPrefix(stdout, "4 runs, 1 of each variant, of up to 16s each; about 4m10s including the start") || !strings.Contains(stdout, "into go-single-wire\n") {
+		stdout, stderr, code := execute(t, command, "smoke.yaml", "--dry-run", "--repeat", "1", "--profile", "go-single",
+			"--profile", "java-single", "--driver", "wire", "--driver", "client-go")
+		if code != 0 || !strings.HasPrefix(stdout, "4 runs, 1 of each variant, of up to 16s each; about 4m10s including the start") ||
+			!strings.Contains(stdout, "into go-single-wire\n") {
 			t.Errorf("%s: exit code %d: %s%s", command, code, stdout, stderr)
 		}
 	}
@@ -237,9 +251,14 @@ func TestTargetsOneByOne(t *testing.T) {
 // --vary gives every combination of broker settings and workload values its own directory.
 func TestVary(t *testing.T) {
 	t.Parallel()
-	stdout, stderr, code := execute(t, "compare", "smoke.yaml", "--dry-run", "--repeat", "2", "--out", "m", "--profiles", "go-single,java-single", "--driver", "wire",
-		"--vary", "flushDiskType=ASYNC_FLUSH,SYNC_FLUSH", "--vary", "producers.shop.size={distribution: uniform, from: 1KiB, to: 2KiB},4KiB")
-	for _, want := range []string{"8  java-single", "broker.flushDiskType=SYNC_FLUSH producers.shop.size=4KiB", "go-single-wire-flushDiskType=ASYNC_FLUSH-producers.shop.size=4KiB"} {
+	stdout, stderr, code := execute(t, "compare", "smoke.yaml", "--dry-run", "--repeat", "2", "--out", "m", "--profiles",
+		"go-single,java-single", "--driver", "wire",
+		"--vary", "flushDiskType=ASYNC_FLUSH,SYNC_FLUSH", "--vary",
+		"producers.shop.size={distribution: uniform, from: 1KiB, to: 2KiB},4KiB")
+	for _, want := range []string{
+		"8  java-single", "broker.flushDiskType=SYNC_FLUSH producers.shop.size=4KiB",
+		"go-single-wire-flushDiskType=ASYNC_FLUSH-producers.shop.size=4KiB",
+	} {
 		if !strings.Contains(stdout, want) {
 			t.Errorf("exit code %d, no %q in\n%s%s", code, want, stdout, stderr)
 		}
@@ -249,7 +268,8 @@ func TestVary(t *testing.T) {
 // Workloads that can share a start of the brokers follow each other.
 func TestGroupBySettings(t *testing.T) {
 	t.Parallel()
-	stdout, stderr, code := execute(t, "compare", "mixed", "smoke", "transaction", "steady", "--dry-run", "--profiles", "go-single,java-single", "--out", "all")
+	stdout, stderr, code := execute(t, "compare", "mixed", "smoke", "transaction", "steady", "--dry-run", "--profiles",
+		"go-single,java-single", "--out", "all")
 	var order []string
 	for _, m := range regexp.MustCompile(`into all/(\w+)/go-single`).FindAllStringSubmatch(stdout, -1) {
 		order = append(order, m[1])

@@ -31,15 +31,18 @@ var onlyWithTopic = []string{"between", "with-messages", "namesrv", "endpoint", 
 
 func (d *deriveFlags) register(cmd *cobra.Command, f *runFlags) {
 	flags := cmd.Flags()
-	flags.StringSliceVar(&d.topics, "from-topic", nil, "derive the workload from what a cluster has stored in this `TOPIC`; several with commas")
+	flags.StringSliceVar(&d.topics, "from-topic", nil,
+		"derive the workload from what a cluster has stored in this `TOPIC`; several with commas")
 	flags.StringVar(&d.between, "between", "-1h,now", "the time range `FROM,TO`: local times, RFC 3339, now, or times before now")
-	flags.BoolVar(&d.withMessages, "with-messages", false, "also write the sampled bodies, keys and properties to files, and send those")
+	flags.BoolVar(&d.withMessages, "with-messages", false,
+		"also write the sampled bodies, keys and properties to files, and send those")
 	flags.StringVar(&f.profile, "profile", "", "`FILE` with the profile of the cluster")
 	registerAddressFlags(flags)
 	_ = flags.MarkHidden("endpoint") // it has just been added, and only earns an explanation: a proxy does not give offsets by time
 }
 
-// deriveWorkload writes the workload of `init --from-topic` to the file that args names, by default one named after the first topic.
+// deriveWorkload writes the workload of `init --from-topic` to the file that args names, by default one named after the
+// first topic.
 func (s *state) deriveWorkload(ctx context.Context, d *deriveFlags, f *runFlags, args []string) error {
 	if len(args) > 1 {
 		return usagef("with --from-topic, the only argument is the FILE to write")
@@ -82,7 +85,8 @@ func (s *state) deriveWorkload(ctx context.Context, d *deriveFlags, f *runFlags,
 	for _, note := range r.Notes {
 		lines = append(lines, i18n.Sprintf("Note: %s", note))
 	}
-	return s.printf("%s", asLines(append(lines, i18n.Sprintf("Wrote %s. Check it with: rmqbench validate %s", strings.Join(written, ", "), file))))
+	return s.printf("%s",
+		asLines(append(lines, i18n.Sprintf("Wrote %s. Check it with: rmqbench validate %s", strings.Join(written, ", "), file))))
 }
 
 func errNameAnother(file string) error {

@@ -37,7 +37,8 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 	}
 	for _, args := range [][]string{
 		{"export", run}, {"export", run, "--format", "openmetrics"}, {"export", series, "--pool"},
-		{"report", run}, {"report", run, "--json"}, {"compare", root, "--csv", "--out", filepath.Join(dir, "compare.html")}, {"history", root, "--json"},
+		{"report", run}, {"report", run, "--json"}, {"compare", root, "--csv", "--out", filepath.Join(dir, "compare.html")},
+		{"history", root, "--json"},
 		{"gate", series, "--annotate"}, {"validate", workload}, {"report", hostile},
 	} {
 		stdout, stderr, _ := execute(t, args...)
@@ -69,7 +70,8 @@ func TestOwnColoursPassTheEscaping(t *testing.T) {
 		t.Fatal(err)
 	}
 	show := func(w io.Writer, tag string) {
-		live := live.New(w, live.Options{Mode: live.Terminal, Title: "title", Color: true, ControlTag: tag, Width: func() int { return 30 }})
+		live := live.New(w,
+			live.Options{Mode: live.Terminal, Title: "title", Color: true, ControlTag: tag, Width: func() int { return 30 }})
 		s := results.Snapshot{Outcomes: map[string]int64{"a kind of error that is too long for its line": 1}}
 		s.Total.Errors = 1
 		_, err := io.WriteString(w, report.Text(rec, tty.Options{Width: 60, Color: true, ControlTag: tag}))

@@ -33,7 +33,9 @@ func saveRunOfKind(t *testing.T, kind, minute int, profile string) string {
 	check := runsByVerdict[kind].check
 	check.Expression = "send.errorRate <= 0.1%"
 	started := time.Date(2025, 1, 1, 0, minute, 0, 0, time.UTC)
-	sends := results.Operation{Name: results.OpSend, Planned: 10, Count: 10, Rate: 10, Latency: results.Latency{Count: 10, P50: new(int64(500))}}
+	sends := results.Operation{
+		Name: results.OpSend, Planned: 10, Count: 10, Rate: 10, Latency: results.Latency{Count: 10, P50: new(int64(500))},
+	}
 	run := &results.Run{
 		ID: fmt.Sprint("run-", minute), Started: started, Finished: started.Add(time.Second), Profile: results.Profile{Name: profile},
 		Verdict: results.Verdict{Status: runsByVerdict[kind].status}, Thresholds: []results.Threshold{check},

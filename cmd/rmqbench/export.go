@@ -51,7 +51,8 @@ func newExport(s *state) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.format, "format", "csv", "`FORMAT`: csv, openmetrics or archive")
-	flags.StringVar(&f.out, "out", "", "`FILE` to write, which must not exist yet (default standard output; for an archive, RUN.tar.zst)")
+	flags.StringVar(&f.out, "out", "",
+		"`FILE` to write, which must not exist yet (default standard output; for an archive, RUN.tar.zst)")
 	flags.BoolVar(&f.timeline, "timeline", false, "export every interval instead of the summary")
 	flags.BoolVar(&f.pool, "pool", false, "combine the runs into one sample; they must have the same workload and target")
 	f.percentiles.register(flags)

@@ -19,7 +19,10 @@ const goldenRun = "../../results/testdata/runs/before-identity"
 func TestDirectoryOfRuns(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
-	dirs := []string{filepath.Join(root, "one"), filepath.Join(root, "turns", "go-single-wire", "1"), filepath.Join(root, "turns", "go-single-wire", "2")}
+	dirs := []string{
+		filepath.Join(root, "one"), filepath.Join(root, "turns", "go-single-wire", "1"), filepath.Join(root, "turns",
+			"go-single-wire", "2"),
+	}
 	for _, dir := range dirs {
 		if err := os.CopyFS(dir, os.DirFS(goldenRun)); err != nil {
 			t.Fatal(err)
@@ -63,7 +66,8 @@ func TestUnfinishedExport(t *testing.T) {
 	}
 	err = new(state).writeNewFile(path, func(io.Writer) error { return os.WriteFile(path, []byte("mine"), 0o600) })
 	var exit *exitError
-	if mine, _ := os.ReadFile(path); !errors.As(err, &exit) || exit.code != exitUsage || string(mine) != "mine" || listDir(t, dir) != "run.csv" {
+	if mine, _ := os.ReadFile(path); !errors.As(err, &exit) || exit.code != exitUsage || string(mine) != "mine" ||
+		listDir(t, dir) != "run.csv" {
 		t.Errorf("%v; the file of another has %q, beside it is %s", err, mine, listDir(t, dir))
 	}
 }
@@ -93,16 +97,19 @@ func TestExport(t *testing.T) {
 		t.Errorf("%d: %s", code, table)
 	}
 	archive := at("run" + results.ArchiveSuffix)
-	if _, stderr, code := execute(t, "export", goldenRun, "--format", "archive", "--out", archive); code != 0 || !strings.Contains(stderr, archive) {
+	if _, stderr, code := execute(t, "export", goldenRun, "--format", "archive", "--out", archive); code != 0 ||
+		!strings.Contains(stderr, archive) {
 		t.Fatalf("%d: %s", code, stderr)
 	}
 	if resume, stderr, code := execute(t, "export", archive); code != 0 || resume != table {
 		t.Errorf("the archive says something else: %d %s\n%s", code, stderr, resume)
 	}
-	if text, stderr, code := execute(t, "report", archive); code != 0 || !strings.Contains(text, "smoke against go-single") || strings.Contains(text, "Report:") {
+	if text, stderr, code := execute(t, "report", archive); code != 0 ||
+		!strings.Contains(text, "smoke against go-single") || strings.Contains(text, "Report:") {
 		t.Errorf("%d: %s\n%s", code, stderr, text)
 	}
-	if text, stderr, code := execute(t, "compare", archive, archive, "--force", "--out", at("two.html")); code != 0 || !strings.HasPrefix(text, "Not comparable") {
+	if text, stderr, code := execute(t, "compare", archive, archive, "--force", "--out", at("two.html")); code != 0 ||
+		!strings.HasPrefix(text, "Not comparable") {
 		t.Errorf("%d: %s\n%s", code, stderr, text)
 	}
 	whole, err := os.ReadFile(archive)
@@ -110,7 +117,8 @@ func TestExport(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
-		"torn.tar.zst": string(whole[:len(whole)/2]), "text": "hello", "there.csv": "mine", "newer/run.json": `{"schema":"rmqbench.run/v7"}`, "cut/run.json": `{"schema":"rmqbench.run/v2","id":`,
+		"torn.tar.zst": string(whole[:len(whole)/2]), "text": "hello", "there.csv": "mine",
+		"newer/run.json": `{"schema":"rmqbench.run/v7"}`, "cut/run.json": `{"schema":"rmqbench.run/v2","id":`,
 		"empty/run.json": `{"schema":"rmqbench.run/v2","id":"x"}`,
 	} {
 		if err := os.MkdirAll(filepath.Dir(at(name)), 0o755); err != nil {

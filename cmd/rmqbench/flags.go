@@ -57,7 +57,9 @@ func (s *state) completions(all []listEntry, prefix string) (out []cobra.Complet
 }
 
 // completeWorkload completes built-in workloads and YAML files.
-func (s *state) completeWorkload(_ *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
+func (s *state) completeWorkload(
+	_ *cobra.Command, args []string, toComplete string,
+) ([]cobra.Completion, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
@@ -202,6 +204,7 @@ func (s *state) registerRunFlags(cmd *cobra.Command, f *runFlags) {
 		"parent `DIR` of the brokers' temporary data, which each run removes afterwards (default TMPDIR)")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "check everything and print what would be run; start nothing")
 	cmd.Flags().BoolVarP(&s.verbose, "verbose", "v", false, "print the errors of clients as they happen, each kind once a second")
-	cmd.Flags().BoolVarP(&s.yes, "yes", "y", false, "send to existing topics without asking; this never allows consuming the messages of others")
+	cmd.Flags().BoolVarP(&s.yes, "yes", "y", false,
+		"send to existing topics without asking; this never allows consuming the messages of others")
 	cmd.MarkFlagsMutuallyExclusive("quiet", "verbose")
 }

@@ -40,7 +40,8 @@ func registerFleetFlags(flags *pflag.FlagSet) *fleetFlags {
 	f := &fleetFlags{given: flags.Changed}
 	flags.IntVar(&f.generators, "generators", 1, "share the load among `N` generator processes")
 	flags.StringVar(&f.on, "on", onLocal, "`WHERE` the generators run: local (child processes) or kubernetes")
-	flags.StringVar(&f.listen, "listen", "", "wait at `HOST:PORT` for the generators to join from other machines; see rmqbench generator")
+	flags.StringVar(&f.listen, "listen", "",
+		"wait at `HOST:PORT` for the generators to join from other machines; see rmqbench generator")
 	flags.BoolVar(&f.allowPodFaults, "allow-pod-faults", false, "let faults delete the pods that match the profile's pods.selector")
 	registerKubernetesFlags(flags, &f.kubernetes)
 	return f

@@ -48,7 +48,8 @@ func newGate(s *state) *cobra.Command {
 		ValidArgsFunction: completeRuns,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, name := range []string{"baseline", "junit", "markdown", "html"} {
-				if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" { // an unset shell variable must not make the gate pass
+				// an unset shell variable must not make the gate pass
+				if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
 					return usagef("--%s names no file: give one, or omit the flag", name)
 				}
 			}

@@ -59,16 +59,19 @@ func TestGate(t *testing.T) {
 		{[]string{before, "--baseline", base}, 0, "No regression was found.", ""},
 		{[]string{before}, 0, "There was no baseline", ""},
 		{[]string{before, "--baseline", base, "--min-effect", "0.2%"}, 97, "INCONCLUSIVE", "cannot be ruled out in rush.send.p50"},
-		{[]string{slower, "--baseline", base, "--html", page, "--junit", junit, "--markdown=" + markdown}, 99, "FAIL  rush.send.p50 is worse than the baseline", "rush.send.p50 is worse"},
+		{[]string{slower, "--baseline", base, "--html", page, "--junit", junit, "--markdown=" + markdown}, 99,
+			"FAIL  rush.send.p50 is worse than the baseline", "rush.send.p50 is worse"},
 		{[]string{slower, "--baseline", base, "--markdown"}, 99, "**✗ FAIL**", "rush.send.p50 is worse"},
 		{[]string{slower, "--baseline", base, "--annotate"}, 99, "\n::error title=Regression of w::rush.send.p", "is worse"},
 		{[]string{slower, "--baseline", base, "--lang", "zh"}, 99, "FAIL  rush.send.p50", "rush.send.p50"},
 		{[]string{filepath.Join(slower, "1"), "--baseline", base}, 97, "INCONCLUSIVE", "cannot show a regression"},
 		{[]string{before, slower, "--baseline", base, "--min-effect", "x"}, 2, "", "--min-effect x: want a change"},
 		{[]string{before, "--baseline", filepath.Join(dir, "none.json")}, 2, "", "create it from these runs with --update"},
-		{[]string{before, "--baseline", file("old.json", strings.Replace(string(kept), "baseline/v3", "baseline/v9", 1))}, 2, "", `its schema is "rmqbench.baseline/v9"`},
+		{[]string{before, "--baseline", file("old.json", strings.Replace(string(kept), "baseline/v3", "baseline/v9", 1))}, 2,
+			"", `its schema is "rmqbench.baseline/v9"`},
 		{[]string{before, "--baseline", file("torn.json", string(kept[:len(kept)/2]))}, 2, "", "torn.json: not a baseline"},
-		{[]string{before, "--baseline", file("seed.json", strings.Replace(string(kept), `"seed":1`, `"seed":2`, 1))}, 2, "", "the seed: 1 here, 2 there"},
+		{[]string{before, "--baseline", file("seed.json", strings.Replace(string(kept), `"seed":1`, `"seed":2`, 1))}, 2, "",
+			"the seed: 1 here, 2 there"},
 		{[]string{damaged, "--baseline", base}, 2, "", "damaged"},
 		{[]string{dir + "/nowhere"}, 2, "", "nowhere does not exist"},
 		{[]string{before, "--update"}, 2, "", "name its file with --baseline"},
@@ -86,7 +89,8 @@ func TestGate(t *testing.T) {
 		{[]string{before, "--markdown=" + readme}, 2, "", "was not made by rmqbench"},
 		{[]string{before, "--junit", base}, 2, "", "was not made by rmqbench"},
 		{[]string{before, "--html", junit}, 2, "", "was not made by rmqbench"},
-		{[]string{before, "--update", "--baseline", orders}, 2, "", "orders.json is the baseline of orders on go-single with wire, but these are runs of w on"},
+		{[]string{before, "--update", "--baseline", orders}, 2, "",
+			"orders.json is the baseline of orders on go-single with wire, but these are runs of w on"},
 		{[]string{before, filepath.Join(before, "1"), "--baseline", base}, 2, "", "given twice"},
 		{[]string{before, "--markdown", foreign}, 2, "", "type --markdown="},
 		{nil, 2, "", "at least one RUN"},
@@ -98,7 +102,9 @@ func TestGate(t *testing.T) {
 			}
 		})
 	}
-	for path, want := range map[string]string{page: "<svg", junit: "<failure message=\"rush.send.p", markdown: "<!-- rmqbench gate -->", foreign: "my notes\n"} {
+	for path, want := range map[string]string{
+		page: "<svg", junit: "<failure message=\"rush.send.p", markdown: "<!-- rmqbench gate -->", foreign: "my notes\n",
+	} {
 		if body, err := os.ReadFile(path); err != nil || !strings.Contains(string(body), want) {
 			t.Errorf("%s has no %q: %v", path, want, err)
 		}
@@ -126,7 +132,8 @@ func TestBaselinesOfTheLibrary(t *testing.T) {
 			t.Fatal(err)
 		}
 		if plan.SHA256 != b.Workload.SHA256 {
-			t.Errorf("%s is of another text of %s: regenerate it or, if only comments have changed, give it the hash %s", file, b.Workload.Name, plan.SHA256)
+			t.Errorf("%s is of another text of %s: regenerate it or, if only comments have changed, give it the hash %s", file,
+				b.Workload.Name, plan.SHA256)
 		}
 	}
 }
@@ -139,7 +146,10 @@ func TestGateWithoutAReader(t *testing.T) {
 	})
 	junit := filepath.Join(t.TempDir(), "gate.xml")
 	var output bytes.Buffer
-	s := &state{args: []string{"gate", filepath.Join(root, "go-single-wire"), "--junit", junit}, stdout: closedPipe{}, stderr: &output, getenv: func(string) string { return "" }}
+	s := &state{
+		args: []string{"gate", filepath.Join(root, "go-single-wire"), "--junit", junit}, stdout: closedPipe{},
+		stderr: &output, getenv: func(string) string { return "" },
+	}
 	if code := s.main(t.Context()); code != exitThreshold || !isFile(junit) {
 		t.Errorf("exit code %d, a JUnit file: %t, said %s", code, isFile(junit), output.String())
 	}
@@ -163,14 +173,18 @@ func TestGateInActions(t *testing.T) {
 	if code := s.main(t.Context()); code != exitThreshold {
 		t.Errorf("exit code %d: %s", code, errs.String())
 	}
-	if !strings.Contains(out.String(), "::error title=Regression of w::The threshold lost == 0 failed (the target's fault): it was 3, and passed in 0 of 5 runs.") {
+	if !strings.Contains(out.String(),
+		"::error title=Regression of w::The threshold lost == 0 failed (the target's fault): it was 3, and passed in 0 of 5 runs.") {
 		t.Errorf("no annotation in\n%s", out.String())
 	}
 	base := filepath.Join(t.TempDir(), "base.json")
-	if _, output, code := execute(t, "gate", filepath.Join(root, "go-single-wire"), "--update", "--baseline", base); code != exitThreshold || !strings.Contains(output, "was not changed") {
+	if _, output, code := execute(t, "gate", filepath.Join(root, "go-single-wire"), "--update", "--baseline",
+		base); code != exitThreshold || !strings.Contains(output, "was not changed") {
 		t.Errorf("a baseline of runs that miss a threshold ends with %d: %s", code, output)
 	}
-	if body, err := os.ReadFile(summary); err != nil || (!strings.HasPrefix(string(body), "before\n<!-- rmqbench gate -->\n## Gate: w against go\\-single") && !strings.Contains(string(body), "## Gate: w against go-single")) {
+	if body, err := os.ReadFile(summary); err != nil ||
+		(!strings.HasPrefix(string(body), "before\n<!-- rmqbench gate -->\n## Gate: w against go\\-single") &&
+			!strings.Contains(string(body), "## Gate: w against go-single")) {
 		t.Errorf("%v, the summary is\n%s", err, body)
 	}
 }
@@ -187,7 +201,8 @@ func TestHistoryCommand(t *testing.T) {
 		}
 	}
 	search := filepath.Join(root, "search") // its steps are not a series
-	if err := errors.Join(os.CopyFS(filepath.Join(search, "01"), os.DirFS(goldenRun)), new(results.Capacity).Save(search)); err != nil {
+	if err := errors.Join(os.CopyFS(filepath.Join(search, "01"), os.DirFS(goldenRun)),
+		new(results.Capacity).Save(search)); err != nil {
 		t.Fatal(err)
 	}
 	page := filepath.Join(t.TempDir(), "history.html")

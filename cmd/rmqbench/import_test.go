@@ -31,20 +31,24 @@ func TestOpenMessagingFiles(t *testing.T) {
 		return false
 	})
 	dir := t.TempDir()
-	workload := writeFile(t, dir, "omb.yaml", "topics: 2\npartitionsPerTopic: 6\nmessageSize: 100\npayloadFile: payload/payload-100b.data\n"+
-		"subscriptionsPerTopic: 2\nconsumerPerSubscription: 1\nproducersPerTopic: 1\nproducerRate: 100\ntestDurationMinutes: 1\n")
-	driver := writeFile(t, dir, "driver.yaml", fmt.Sprintf("name: RocketMQ\ndriverClass: x.RocketMQBenchmarkDriver\nnamesrvAddr: %s\n"+
-		"batchCQ: true\nenableBackpressure: true\nbackpressureConcurrency: 99\n", cluster.NameServer()))
+	workload := writeFile(t, dir, "omb.yaml",
+		"topics: 2\npartitionsPerTopic: 6\nmessageSize: 100\npayloadFile: payload/payload-100b.data\n"+
+			"subscriptionsPerTopic: 2\nconsumerPerSubscription: 1\nproducersPerTopic: 1\nproducerRate: 100\ntestDurationMinutes: 1\n")
+	driver := writeFile(t, dir, "driver.yaml",
+		fmt.Sprintf("name: RocketMQ\ndriverClass: x.RocketMQBenchmarkDriver\nnamesrvAddr: %s\n"+
+			"batchCQ: true\nenableBackpressure: true\nbackpressureConcurrency: 99\n", cluster.NameServer()))
 	sets := []string{"--set", "warmupDurationMinutes=0", "--set", "scale=0.005", "--set", "limits.lateness=1m",
 		"--set", "producers.producer.timeout=1m"}
 	out := filepath.Join(dir, "run")
-	stdout, stderr, code := execute(t, append([]string{"run", workload, "--profile", driver, "--set", "maxDisk=99%", "--driver", "wire",
-		"--out", out}, sets...)...)
+	stdout, stderr, code := execute(t,
+		append([]string{"run", workload, "--profile", driver, "--set", "maxDisk=99%", "--driver", "wire",
+			"--out", out}, sets...)...)
 	rec, err := results.Open(out)
 	if code != exitOK || err != nil {
 		t.Fatalf("exit code %d, %v: %s", code, err, stderr)
 	}
-	if l := rec.Run.Ledger; l.Acked != 30 || l.Received != 60 || queues.Load() != 12 || rec.Run.Profile.Settings["producers.maxInFlight"] != "99" {
+	if l := rec.Run.Ledger; l.Acked != 30 || l.Received != 60 || queues.Load() != 12 ||
+		rec.Run.Profile.Settings["producers.maxInFlight"] != "99" {
 		t.Errorf("%d queues, ledger %+v, settings %v", queues.Load(), l, rec.Run.Profile.Settings)
 	}
 	if !strings.Contains(stderr, "have no effect: batchCQ") || !strings.Contains(stdout+stderr, "bodies are generated") {

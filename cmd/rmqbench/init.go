@@ -60,7 +60,8 @@ func newInit(s *state) *cobra.Command {
 			return s.printf("Wrote %s. Edit it, then: rmqbench run %s\n", file, file)
 		},
 	}
-	cmd.Flags().StringArrayVar(&f.set, "set", nil, "override one value of the OpenMessaging Benchmark's workload or of the cluster's profile, `path=value`")
+	cmd.Flags().StringArrayVar(&f.set, "set", nil,
+		"override one value of the OpenMessaging Benchmark's workload or of the cluster's profile, `path=value`")
 	d.register(cmd, f)
 	return cmd
 }

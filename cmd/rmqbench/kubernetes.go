@@ -14,7 +14,8 @@ import (
 
 func registerKubernetesFlags(flags *pflag.FlagSet, o *kubernetes.Options) {
 	flags.StringVar(&o.Context, "context", "", "`NAME` of the kubeconfig's context (default the current one)")
-	flags.StringVar(&o.Namespace, "kube-namespace", "", "Kubernetes namespace `NAME` (default that of the context); RocketMQ's is --set namespace=")
+	flags.StringVar(&o.Namespace, "kube-namespace", "",
+		"Kubernetes namespace `NAME` (default that of the context); RocketMQ's is --set namespace=")
 	flags.StringVar(&o.Image, "image", "", "`IMAGE` of the pods, with the same build of rmqbench")
 	flags.StringVar(&o.CPU, "cpu", "2", "`CORES` that each pod requests")
 	flags.StringVar(&o.Memory, "memory", "1Gi", "memory request and limit of each pod, as a `QUANTITY`")
@@ -29,7 +30,8 @@ var quantity = regexp.MustCompile(`^(0*\.0*)?[1-9]\d*(\.\d+)?(m|k|[MGT]|[KMGT]i)
 func (f *fleetFlags) checkKubernetes() error {
 	switch o := &f.kubernetes; {
 	case f.on != onKubernetes && !f.allowPodFaults && (o.Context != "" || o.Namespace != ""):
-		return i18n.Errorf("--context and --kube-namespace need --on kubernetes or --allow-pod-faults; RocketMQ's namespace is --set namespace=NAME")
+		return i18n.Errorf(
+			"--context and --kube-namespace need --on kubernetes or --allow-pod-faults; RocketMQ's namespace is --set namespace=NAME")
 	case f.on != onKubernetes:
 		for _, name := range []string{"image", "cpu", "memory", "pod-patch", "start-timeout"} {
 			if f.given(name) {

@@ -52,7 +52,8 @@ func (s *state) language() locale.Language {
 func (s *state) translate(text string) string { return s.language().Text(i18n.Phrase(text)) }
 
 // usageTexts are the words of cobra's usage template.
-var usageTexts = []string{"Usage:", "Aliases:", "Examples:", "Available Commands:", "Additional Commands:", "Global Flags:", "Flags:",
+var usageTexts = []string{"Usage:", "Aliases:", "Examples:", "Available Commands:", "Additional Commands:",
+	"Global Flags:", "Flags:",
 	`Use "{{.CommandPath}} [command] --help" for more information about a command.`}
 
 // translateHelp passes the help of a command and its subcommands to translate: descriptions by paragraph, the

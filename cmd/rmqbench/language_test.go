@@ -13,9 +13,11 @@ import (
 var (
 	// verbatim matches what stays as it is in every language: code in quotes, excerpts of files, command lines,
 	// and the words of the operating system and of Go's libraries.
-	verbatim = regexp.MustCompile("(?m)`[^`\n]*`|'[^'\n]*'|\"[^\"\n]*\"|^ *\\d* \\| .*|^(  |\t).*(rmqbench|date|echo) .*|rmqbench( [!-~]+)+|" +
-		`no such file or directory|unexpected end of JSON input|(master|slave) of \S+|cluster up`)
-	englishWords = regexp.MustCompile(`(?i)(^|[\s：（，；])[a-z]{1,12}[,:]? [a-z]{2,} [a-z]{2,}\b|\b(Usage|Flags|Examples|default|want|unknown)[: ]`)
+	verbatim = regexp.MustCompile(
+		"(?m)`[^`\n]*`|'[^'\n]*'|\"[^\"\n]*\"|^ *\\d* \\| .*|^(  |\t).*(rmqbench|date|echo) .*|rmqbench( [!-~]+)+|" +
+			`no such file or directory|unexpected end of JSON input|(master|slave) of \S+|cluster up`)
+	englishWords = regexp.MustCompile(
+		`(?i)(^|[\s：（，；])[a-z]{1,12}[,:]? [a-z]{2,} [a-z]{2,}\b|\b(Usage|Flags|Examples|default|want|unknown)[: ]`)
 )
 
 func checkChinese(t *testing.T, args []string, output string) {
@@ -52,7 +54,8 @@ func TestChineseOutput(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"bad.yaml": "name: x y\ntopics: {a: {queues: 0}}\nproducers: {p: {size: 1kb, batch: 2, delay: 1s, tags: [a, a]}}\n" +
-			"consumers: {c: {mod: pop}}\nphases: {a: {duration: 5, arrivals: [1], events: [{at: 1s}]}}\nthresholds: [b.send.p99 < 1ms, lost =< 0]\n",
+			"consumers: {c: {mod: pop}}\nphases: {a: {duration: 5, arrivals: [1], events: [{at: 1s}]}}\n" +
+			"thresholds: [b.send.p99 < 1ms, lost =< 0]\n",
 		"tab.yaml": "a:\n\tb: c\n", "anchor.yaml": "a: &b c\n", "empty.yaml": "",
 		"profile.yaml": "name: p\nkind: go\nnodes: [{name: a, role: brokr}]\nmaxProc: 1\n",
 		"run.json":     "{",
@@ -63,8 +66,10 @@ func TestChineseOutput(t *testing.T) {
 	}
 	for _, line := range []string{
 		"", "list", "version", "help run", "rnu", "help rnu", "completion foo", "completion bash x", "list x", "run", "init",
-		"run --rate abc", "run --size 1kb", "run --ui :1", "run --rat 1", "run -x", "run ---x", "run --repeat x", "run --repeat 0 smoke", "run --set", "report --json --markdown x",
-		"run flashsal", "run smoke --profile go-singel", "run smoke --driver x", "run smoke --generators 0", "run smoke --set replicas=0",
+		"run --rate abc", "run --size 1kb", "run --ui :1", "run --rat 1", "run -x", "run ---x", "run --repeat x",
+		"run --repeat 0 smoke", "run --set", "report --json --markdown x",
+		"run flashsal", "run smoke --profile go-singel", "run smoke --driver x", "run smoke --generators 0",
+		"run smoke --set replicas=0",
 		"run smoke --set broker.flushDiskTyp=1", "run smoke --set phases.x.duration=1s", "run pop --driver client-go",
 		"run smoke --driver grpc", "run failover --profile go-single --dry-run", "run smoke --namesrv x", "run smoke --set tlsCA=x",
 		"run flashsale --dry-run", "run smoke --driver wire,client-go --dry-run", "capacity smoke --dry-run",

@@ -82,12 +82,15 @@ func TestCommands(t *testing.T) {
 		{[]string{"run", "smoke.yaml", "-q", "-v"}, 2, "", "verbose"},
 		{[]string{"validate", "smoke.yaml", "steady.yaml"}, 0, "smoke.yaml: valid\nsteady.yaml: valid\n", ""},
 		{[]string{"validate", "testdata/refused-sql.yaml", "none.yaml", "smoke.yaml"}, 2, "\nsmoke.yaml: valid\n", "2 of 3 workloads"},
-		{[]string{"validate", "smoke.yaml", "testdata/refused-sql.yaml", "--json"}, 2, `"file":"testdata/refused-sql.yaml","errors":[{`, "1 of 2"},
+		{[]string{"validate", "smoke.yaml", "testdata/refused-sql.yaml", "--json"}, 2,
+			`"file":"testdata/refused-sql.yaml","errors":[{`, "1 of 2"},
 		{[]string{"validate", "none.yaml", "smoke.yaml", "--json"}, 2, `{"valid":false,"file":"none.yaml","error":"`, "1 of 2"},
 		{[]string{"ru"}, 2, "", "did you mean run?"},
 		{[]string{"run", "--frobnicate"}, 2, "", "unknown flag: --frobnicate; `rmqbench run --help` lists the flags"},
-		{[]string{"run", "smoke.yaml", "--namesrvAddr", "10.0.0.1:9876"}, 2, "", "give the address of your cluster with --namesrv HOST:PORT; `rmqbench run --help`"},
-		{[]string{"run", "smoke.yaml", "--profile", "go-single", "--set", "namesrv=10.0.0.1:9876"}, 2, "", "namesrv applies only to external targets (--profile external), not to profile go-single"},
+		{[]string{"run", "smoke.yaml", "--namesrvAddr", "10.0.0.1:9876"}, 2, "",
+			"give the address of your cluster with --namesrv HOST:PORT; `rmqbench run --help`"},
+		{[]string{"run", "smoke.yaml", "--profile", "go-single", "--set", "namesrv=10.0.0.1:9876"}, 2, "",
+			"namesrv applies only to external targets (--profile external), not to profile go-single"},
 		{[]string{"run", "smoke.yaml", "--repeat", "x"}, 2, "", "--repeat x: want a whole number; `rmqbench run --help`"},
 		{[]string{"run", "smoke.yaml", "--data", "main.go"}, 2, "", "--data main.go is a file"},
 		{[]string{"run", "smoke.yaml", "--on", "docker"}, 2, "", "local or kubernetes"},
@@ -103,7 +106,8 @@ func TestCommands(t *testing.T) {
 		{[]string{"gate", "--help"}, 0, "--markdown[=FILE]  ", ""},
 		{[]string{"run", "smoke.yaml", "--dry-run"}, 0, "Target: go-single, go nodes that are started for it", ""},
 		{[]string{"run", "smoke.yaml", "--dry-run"}, 0, "Results: results/runs/<UTC time>-smoke-go-single\n", ""},
-		{[]string{"run", "smoke.yaml", "--dry-run", "--json", "--out", "x", "--repeat", "2"}, 0, `"out":"x, one directory for each of 2 runs"`, ""},
+		{[]string{"run", "smoke.yaml", "--dry-run", "--json", "--out", "x", "--repeat", "2"}, 0,
+			`"out":"x, one directory for each of 2 runs"`, ""},
 		{[]string{"validate", "smoke.yaml", "--profile", "external", "--driver", "wire"}, 0, "fulfilment", ""},
 		{[]string{"validate", "smoke.yaml", "--driver", "x"}, 2, "", "no driver"},
 		{[]string{"generator"}, 2, "", "want --coordinator HOST:PORT"},
@@ -113,13 +117,15 @@ func TestCommands(t *testing.T) {
 		{[]string{"__complete", "validate", "smoke.yaml", "--profile", "go"}, 0, "go-single\t", "Completion ended"},
 		{[]string{"__complete", "list", "--"}, 0, "--json", "Completion ended"},
 		{[]string{"validate", "smoke.yaml"}, 0, "fulfilment", ""},
-		{[]string{"validate", "pop.yaml"}, 0, "consumer group `workers` needs pop consumers, which the driver client-go does not offer", ""},
+		{[]string{"validate", "pop.yaml"}, 0,
+			"consumer group `workers` needs pop consumers, which the driver client-go does not offer", ""},
 		{[]string{"validate", "chaos.yaml"}, 0, "go-single has 0 controllers", ""},
 		{[]string{"validate", "failover.yaml"}, 0, "no replica takes over from a master on go-single", ""},
 		{[]string{"validate", "smoke.yaml", "--json"}, 0, `{"valid":true,"plan":{`, ""},
 		{[]string{"validate", "smoke.yaml", "--set", "seed=x", "--json"}, 2, `"errors":[{`, ""},
 		{[]string{"validate", "smoke.yaml", "--set", "seed=x"}, 2, "", "--set seed=x"},
-		{[]string{"validate", "testdata/refused-sql.yaml"}, 2, "", "refused-sql.yaml:4:22: brokers reject this expression: Encountered \" \"=\" \"= \"\" at line 1, column 9."},
+		{[]string{"validate", "testdata/refused-sql.yaml"}, 2, "",
+			"refused-sql.yaml:4:22: brokers reject this expression: Encountered \" \"=\" \"= \"\" at line 1, column 9."},
 		{[]string{"run", "testdata/refused-sql.yaml"}, 2, "", "nothing was started"},
 		{[]string{"validate"}, 2, "", "want WORKLOAD"},
 		{[]string{"frobnicate"}, 2, "", "rmqbench help"},
@@ -167,7 +173,9 @@ func TestVerdictError(t *testing.T) {
 	t.Parallel()
 	missed := []results.Threshold{{Expression: "lost == 0", Actual: "1"}}
 	slow := []results.Threshold{{Expression: "rush.send.p99 <= 1ms", Actual: "2ms", Blame: results.PartyGenerator}}
-	open := []results.Threshold{{Expression: "lost == 0", Actual: "0, but 1200 had not been consumed when the run ended", Open: true}}
+	open := []results.Threshold{
+		{Expression: "lost == 0", Actual: "0, but 1200 had not been consumed when the run ended", Open: true},
+	}
 	tests := []struct {
 		status results.Status
 		missed []results.Threshold
@@ -211,7 +219,8 @@ func TestInterrupts(t *testing.T) {
 		signals <- os.Interrupt
 		<-i.ctx.Done()
 		synctest.Wait()
-		if cause := context.Cause(i.ctx); cause.Error() != "interrupted by Ctrl-C" || i.abort.Err() != nil || !strings.Contains(stderr.String(), "Stopping") {
+		if cause := context.Cause(i.ctx); cause.Error() != "interrupted by Ctrl-C" || i.abort.Err() != nil ||
+			!strings.Contains(stderr.String(), "Stopping") {
 			t.Errorf("after one: cause %v, hard %v, said %q", cause, i.abort.Err(), &stderr)
 		}
 		signals <- syscall.SIGHUP

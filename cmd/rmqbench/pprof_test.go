@@ -44,7 +44,8 @@ func TestPprof(t *testing.T) {
 	}
 	// After a stall, the kill may come before the profiles begin. The second process is then the first to have any.
 	noted := strings.Contains(stderr, "Profiles of broker-a are missing")
-	if noted == isFile(filepath.Join(out, results.PprofDir, "broker-a.cpu.pprof")) || !strings.Contains(stderr, "go tool pprof -http=: "+out) {
+	if noted == isFile(filepath.Join(out, results.PprofDir, "broker-a.cpu.pprof")) ||
+		!strings.Contains(stderr, "go tool pprof -http=: "+out) {
 		t.Errorf("notes: %s", stderr)
 	}
 }

@@ -41,7 +41,8 @@ func runThroughProxy(t *testing.T, workload string, args ...string) *results.Run
 	if err := os.WriteFile(file, []byte(workload), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	stdout, stderr, code := executeWith(t, map[string]string{runner.SecretKeyEnv: "hush-hush"}, append([]string{"run", file, "--out", out}, args...)...)
+	stdout, stderr, code := executeWith(t, map[string]string{runner.SecretKeyEnv: "hush-hush"},
+		append([]string{"run", file, "--out", out}, args...)...)
 	rec, err := runner.Open(out)
 	if code != exitOK || err != nil || !strings.Contains(strings.Join(strings.Fields(stdout), " "), "through proxy 127.0.0.1:") {
 		t.Fatalf("exit code %d, %v\nstdout: %s\nstderr: %s", code, err, stdout, stderr)
@@ -66,7 +67,8 @@ func advertiser(t *testing.T, hasClients bool) string {
 		server.Handle(code, func(r *remoting.Request) { r.Reply(&protocol.Command{Body: body}) })
 	}
 	reply(protocol.CodeGetRouteInfoByTopic, (&protocol.TopicRouteData{BrokerDatas: []protocol.BrokerData{gone}}).Marshal(true))
-	reply(protocol.CodeGetBrokerClusterInfo, protocol.Marshal(&protocol.ClusterInfo{BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": gone}}))
+	reply(protocol.CodeGetBrokerClusterInfo,
+		protocol.Marshal(&protocol.ClusterInfo{BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": gone}}))
 	if hasClients {
 		reply(protocol.CodeUnregisterClient, nil)
 	}
@@ -89,11 +91,13 @@ func TestUnreachableAdvertisedAddress(t *testing.T) {
 func TestProxyProfileErrors(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"--profile go-proxy --set proxy.maxMessageSise=1":                      "no proxy setting maxMessageSise; did you mean maxMessageSize?",
-		"--profile go-single --set proxy.maxMessageSize=1":                     "starts no proxy",
-		"--profile go-single --driver grpc":                                    "needs a proxy",
-		"--profile java-proxy-local --driver wire":                             "serves only gRPC clients",
-		"--profile java-proxy --driver wire --set consumers.payments.mode=pop": "which the remoting port of the proxy of java-proxy does not offer",
+		"--profile go-proxy --set proxy.maxMessageSise=1": "no proxy setting maxMessageSise; did you " +
+			"mean maxMessageSize?",
+		"--profile go-single --set proxy.maxMessageSize=1": "starts no proxy",
+		"--profile go-single --driver grpc":                "needs a proxy",
+		"--profile java-proxy-local --driver wire":         "serves only gRPC clients",
+		"--profile java-proxy --driver wire --set consumers.payments.mode=pop": "which the remoting port of the proxy of " +
+			"java-proxy does not offer",
 	} {
 		wantUsageError(t, args, want)
 	}
@@ -109,9 +113,11 @@ func TestDryRunDoesNotConnect(t *testing.T) {
 	defer listener.Close()
 	address := listener.Addr().String()
 	for _, args := range [][]string{
-		{"run", "smoke.yaml"}, {"capacity", "flashsale.yaml", "--max-rate", "1k/s"}, {"compare", "smoke.yaml", "--vary", "intensity=1,2"},
+		{"run", "smoke.yaml"}, {"capacity", "flashsale.yaml", "--max-rate", "1k/s"}, {"compare", "smoke.yaml", "--vary",
+			"intensity=1,2"},
 	} {
-		if _, stderr, code := executeWith(t, nil, append(args, "--namesrv", address, "--endpoint", address, "--dry-run")...); code != exitOK {
+		if _, stderr, code := executeWith(t, nil,
+			append(args, "--namesrv", address, "--endpoint", address, "--dry-run")...); code != exitOK {
 			t.Errorf("%q ends with %d: %s", args, code, stderr)
 		}
 	}

@@ -30,9 +30,10 @@ var quickFlags = []struct {
 	{"rate", "send at `RATE`, such as 5000/s or 20MB/s, or max (default 1000/s)", setsPath("phases.load.arrivals")},
 	{"duration", "send for this `TIME` (default 10s)", setsPath("phases.load.duration")},
 	{"size", "`SIZE` of each body (default 1KiB)", setsPath("producers.producer.size")},
-	{"topic", "`NAME` of the topic; an existing one with --endpoint or --set provision=false (default rmqbench)", func(name string) []string {
-		return []string{"topics={" + strconv.Quote(name) + ": {}}"}
-	}},
+	{"topic", "`NAME` of the topic; an existing one with --endpoint or --set provision=false (default rmqbench)",
+		func(name string) []string {
+			return []string{"topics={" + strconv.Quote(name) + ": {}}"}
+		}},
 	{"group", "`NAME` of the consumer group, or " + noGroup + " to only send (default consumer)", func(name string) []string {
 		if name == noGroup {
 			return []string{"consumers={}", "thresholds=[]"}

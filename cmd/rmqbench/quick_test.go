@@ -35,7 +35,8 @@ func TestQuickShotPlan(t *testing.T) {
 	p, _, _ := dryRunOf(t, nil, "--rate", "5000/s", "--duration", "30s", "--size", "2KiB", "--topic", "orders", "--group", "bench",
 		"--set", "consumers.bench.members=3")
 	load, c := p.Phases[0], p.Consumers[0]
-	if n := load.Arrivals[0].Planned(load.Duration); n != 150_000 || p.Producers[0].Size.A != 2048 || p.Producers[0].Topic != "orders" ||
+	if n := load.Arrivals[0].Planned(load.Duration); n != 150_000 || p.Producers[0].Size.A != 2048 ||
+		p.Producers[0].Topic != "orders" ||
 		c.Name != "bench" || c.Topic != "orders" || c.Members != 3 || p.Name != "quick" {
 		t.Errorf("%v messages in the plan\n%s", n, p.Summary())
 	}
@@ -82,7 +83,8 @@ func TestQuickShotOnExistingTopic(t *testing.T) {
 	}
 	shot := func(args ...string) (stdout, stderr string, code int) {
 		return execute(t, append([]string{"run", "--rate", "100/s", "--duration", "200ms", "--out", t.TempDir(), "--quiet",
-			"--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m", "--set", "thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]"}, args...)...)
+			"--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m", "--set",
+			"thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]"}, args...)...)
 	}
 	existing := []string{"--endpoint", cluster.Proxy(), "--topic", "orders", "--group", "bench", "--yes"}
 	if _, stderr, code := shot(existing...); code != exitUsage || !strings.Contains(stderr, "--set allowSharedGroups=bench") {
@@ -119,7 +121,8 @@ func TestChooseTarget(t *testing.T) {
 	} {
 		_, target, stderr := dryRunOf(t, map[string]string{envNameServers: "env:1"}, strings.Fields(args)...)
 		fromEnv := want == "env:1"
-		if !strings.Contains(target, want) || strings.Contains(target, "env:1") != fromEnv || strings.Contains(stderr, envNameServers) != fromEnv {
+		if !strings.Contains(target, want) || strings.Contains(target, "env:1") != fromEnv ||
+			strings.Contains(stderr, envNameServers) != fromEnv {
 			t.Errorf("%s: the target is %q, want %s; printed %q", args, target, want, stderr)
 		}
 	}

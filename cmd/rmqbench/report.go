@@ -52,7 +52,8 @@ func newReport(s *state) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print run.json, on one line")
 	cmd.Flags().BoolVar(&asMarkdown, "markdown", false, "print Markdown")
-	cmd.Flags().BoolVar(&wallClock, "wall-clock", false, "show the time of day on the plots, in the local time zone (set TZ for another)")
+	cmd.Flags().BoolVar(&wallClock, "wall-clock", false,
+		"show the time of day on the plots, in the local time zone (set TZ for another)")
 	more.register(cmd.Flags())
 	cmd.MarkFlagsMutuallyExclusive("json", "markdown")
 	return cmd

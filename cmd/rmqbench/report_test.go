@@ -28,7 +28,8 @@ func TestReportInReadOnlyDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	stdout, stderr, code := execute(t, "report", dir)
-	if code != exitFailed || !strings.Contains(stdout, "INCOMPLETE") || strings.Contains(stdout, "Report: ") || !strings.Contains(stderr, results.ReportFile) {
+	if code != exitFailed || !strings.Contains(stdout, "INCOMPLETE") || strings.Contains(stdout, "Report: ") ||
+		!strings.Contains(stderr, results.ReportFile) {
 		t.Errorf("exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
 	}
 }
@@ -37,11 +38,13 @@ func TestReportInReadOnlyDirectory(t *testing.T) {
 func TestReportOfASeries(t *testing.T) {
 	t.Parallel()
 	root := writeSeries(t, results.Run{Workload: results.Workload{Name: "sale"}}, nil, nil, nil)
-	if err := errors.Join(os.MkdirAll(filepath.Join(root, "1", results.ReportFile, "x"), 0o755), os.WriteFile(filepath.Join(root, "2", results.RunFile), []byte("{"), 0o600)); err != nil {
+	if err := errors.Join(os.MkdirAll(filepath.Join(root, "1", results.ReportFile, "x"), 0o755),
+		os.WriteFile(filepath.Join(root, "2", results.RunFile), []byte("{"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	stdout, stderr, code := execute(t, "report", root)
-	if code != exitFailed || strings.Count(stdout, "sale against") != 2 || !strings.Contains(stdout, "Report: "+filepath.Join(root, "3")) {
+	if code != exitFailed || strings.Count(stdout, "sale against") != 2 ||
+		!strings.Contains(stdout, "Report: "+filepath.Join(root, "3")) {
 		t.Errorf("exit code %d\n%s", code, stdout)
 	}
 	for _, run := range []string{"1", "2"} {
@@ -62,7 +65,8 @@ func TestUnwrittenPageKeepsTheVerdict(t *testing.T) {
 		var stdout, stderr strings.Builder
 		p := &runPrinter{s: &state{stdout: &stdout, stderr: &stderr}, flags: &runFlags{quiet: true}}
 		p.RunEnded(runner.Result{Record: rec, Kept: true})
-		if exitCode(p.worst) != want || !strings.Contains(stderr.String(), "not written") || !strings.HasSuffix(stdout.String(), rec.Dir+"\n") {
+		if exitCode(p.worst) != want || !strings.Contains(stderr.String(), "not written") ||
+			!strings.HasSuffix(stdout.String(), rec.Dir+"\n") {
 			t.Errorf("%s: %v\n%s%s", status, p.worst, &stdout, &stderr)
 		}
 	}

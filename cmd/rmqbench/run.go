@@ -90,7 +90,8 @@ func newRun(s *state) *cobra.Command {
 	flags.BoolVar(&f.json, "json", false, "print JSON, one object per line; the last one has the whole result")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only errors and a one-line verdict")
 	flags.BoolVar(&f.resume, "resume", false, "continue the series in --out: keep its complete runs, and make the missing ones")
-	flags.StringVar(&f.metrics, "metrics", "", "serve the live run to Prometheus at `ADDR`, for example 127.0.0.1:9464, or port 0 for a free one")
+	flags.StringVar(&f.metrics, "metrics", "",
+		"serve the live run to Prometheus at `ADDR`, for example 127.0.0.1:9464, or port 0 for a free one")
 	s.registerCompareFlags(cmd, f)
 	return cmd
 }
@@ -140,7 +141,11 @@ func (s *state) run(workload string, f *runFlags) error {
 		return err
 	}
 	defer stop()
-	for _, err := range runner.Series(ctx, []*runner.Job{job}, runner.SeriesOptions{Repeat: f.repeat, Resume: f.resume, Observer: p}) {
+	for _, err := range runner.Series(ctx, []*runner.Job{job}, runner.SeriesOptions{
+		Repeat:   f.repeat,
+		Resume:   f.resume,
+		Observer: p,
+	}) {
 		p.worst = worseOutcome(p.worst, err)
 		if endsSeries(p.worst) || (p.last != nil && ctx.Err() != nil) {
 			break
@@ -225,7 +230,10 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 			Generators  int                     `json:"generators"`
 			Commands    []profiles.FaultCommand `json:"commands,omitempty"`
 			JavaOptions string                  `json:"javaOptions,omitempty"`
-		}{j.Plan.WithoutSecrets(), describeTarget(j).Text, out.Text, f.fleet.generators, j.Profile.FaultCommands(), javaOptions(j.Profile)})
+		}{
+			j.Plan.WithoutSecrets(), describeTarget(j).Text, out.Text, f.fleet.generators, j.Profile.FaultCommands(),
+			javaOptions(j.Profile),
+		})
 	}
 	lines := []i18n.Message{i18n.Sprintf("Target: %s", describeTarget(j)), i18n.Sprintf("Results: %s", out)}
 	if f.fleet.distributed() {
@@ -236,7 +244,8 @@ func (s *state) dryRun(j *runner.Job, f *runFlags) error {
 		lines = append(lines, i18n.MessageOf(j.Unchecked))
 	}
 	const curveHeight = 10 // lines
-	return s.printf("%s\n%s\n%sNothing was started.\n", j.Plan.Summary(), j.Plan.Curve(min(s.screen().Width, 100)-12, curveHeight), asLines(lines))
+	return s.printf("%s\n%s\n%sNothing was started.\n", j.Plan.Summary(),
+		j.Plan.Curve(min(s.screen().Width, 100)-12, curveHeight), asLines(lines))
 }
 
 // asLines ends each text with a newline.

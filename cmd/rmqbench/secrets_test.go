@@ -19,14 +19,16 @@ import (
 // ~/in has the text of the case.
 const (
 	externalHead = "name: p\nkind: external\nnamesrv: ['127.0.0.1:1']\n"
-	localHead    = "name: p\nkind: go\nnodes: [{name: n, role: namesrv}, {name: b, role: broker, conf: b.conf}, {name: x, role: proxy}]\n"
-	asProfile    = "run smoke --dry-run --profile ~/in"
-	inPods       = "run smoke --dry-run --namesrv n:1 --on kubernetes --image i --set accessKey=a"
+	localHead    = "name: p\nkind: go\nnodes: [{name: n, role: namesrv}, {name: b, role: broker, conf: b.conf}, {name: " +
+		"x, role: proxy}]\n"
+	asProfile = "run smoke --dry-run --profile ~/in"
+	inPods    = "run smoke --dry-run --namesrv n:1 --on kubernetes --image i --set accessKey=a"
 )
 
 var secretFiles = map[string]string{
-	"b.conf":       "authenticationEnabled=true\nsecretKy=§\nmetricsGrpcExporterHeader=a:§\nhookAddress=https://u:§@h/?k=§\n",
-	"acl.yaml":     "name: p\nkind: go\nacl: in\nsettings: {aclEnable: true}\nnodes: [{name: n, role: namesrv}, {name: b, role: broker}]",
+	"b.conf": "authenticationEnabled=true\nsecretKy=§\nmetricsGrpcExporterHeader=a:§\nhookAddress=https://u:§@h/?k=§\n",
+	"acl.yaml": "name: p\nkind: go\nacl: in\nsettings: {aclEnable: true}\n" +
+		"nodes: [{name: n, role: namesrv}, {name: b, role: broker}]",
 	"extends.yaml": "extends: in",
 	"trace.yaml":   "phases: {p: {duration: 1s, arrivals: {trace: {file: in}}}}",
 	"short.yaml":   "# secretKey: §\nlimits: {lateness: 1h}\nphases: {p: {duration: 100ms, arrivals: 50/s}}",
@@ -51,9 +53,11 @@ var secretCases = []struct{ args, text, want string }{
 	{asProfile, externalHead + "endpoint: ['amqp://u:§@h:1']", "cannot have a user"},
 	{asProfile, "{driverClass: Other, secretKey: §}", "not for RocketMQ"},
 	{asProfile, "{driverClass: RocketMQBenchmarkDriver, namesrvAddr: 'n:1', secretKy: §}", "secretKy"},
-	{asProfile, externalHead + "nodes:\n- name: b\n  role: broker\n  address: b:1\n  kill: PW=§ sshpass -p § ssh b --token § halt\n" +
+	{asProfile, externalHead +
+		"nodes:\n- name: b\n  role: broker\n  address: b:1\n  kill: PW=§ sshpass -p § ssh b --token § halt\n" +
 		"  start: |\n    curl -u a:§ -H 'Authorization: Bearer §' 'https://u:§@h/?a=§&b=§'; boot", "; boot"},
-	{asProfile, "{name: p, system: kafka, kind: java, java: {version: 4.4.0, heap: 1g, options: [-Dpw=§]}, nodes: [{name: broker-a, role: broker}]}", "-Dpw="},
+	{asProfile, "{name: p, system: kafka, kind: java, java: {version: 4.4.0, heap: 1g, options: [-Dpw=§]}, nodes: " +
+		"[{name: broker-a, role: broker}]}", "-Dpw="},
 	{"run smoke --profile ~/acl.yaml", "accounts:\n- {accessKey: a, secretKy: §}", "secretKy"},
 	{"validate ~/in", externalHead + "pass: §", "unknown key"},
 	{"validate ~/in --json", "{secretKy: §, seed: x}", "unknown key"},
@@ -79,7 +83,8 @@ var secretCases = []struct{ args, text, want string }{
 	{"run smoke --set endpoint=https://h:1/?k=§", "", "cannot have a user"},
 	{"run https://u:§@h/w.yaml?k=§", "", "no workload"},
 	{"run smoke --profile kafka-external --endpoint h:1 --set client.pw=§", "", "no option pw"},
-	{"run smoke --profile rabbitmq-external --endpoint 127.0.0.1:1 --set accessKey=a --set secretKey=§ --out ~/out/run", "", "reachable"},
+	{"run smoke --profile rabbitmq-external --endpoint 127.0.0.1:1 --set accessKey=a --set secretKey=§ --out ~/out/run",
+		"", "reachable"},
 	{"compare smoke --dry-run --profile kafka-single,kafka-3 --set broker.ssl.key.pasword=§", "", "pasword"},
 	{"compare smoke --vary sk=§", "", "--vary sk"},
 	{"compare smoke --vary sk=§,§", "", "twice"},
@@ -87,7 +92,8 @@ var secretCases = []struct{ args, text, want string }{
 	{"cluster up go-single --dir ~/out --set sk=§", "", "--set sk"},
 	{inPods + " --set secretKey=§", "", "kind: Secret"},
 	{inPods + " --pod-patch ~/in", "spec: {containers: [{name: rmqbench, env: [{name: PW, value: §}]}]}", "name: PW"},
-	{"run ~/short.yaml -v --driver wire --profile ~/in --set accessKey=a --out ~/out/run; export ~/out/run --format archive --out ~/out/run.tar.zst",
+	{"run ~/short.yaml -v --driver wire --profile ~/in --set accessKey=a --out ~/out/run; export ~/out/run --format " +
+		"archive --out ~/out/run.tar.zst",
 		localHead, "run.tar.zst"},
 }
 

@@ -55,7 +55,9 @@ func listDir(t *testing.T, dir string) string {
 // writeFirstRound writes a complete and valid first run for each variant of a comparison.
 func writeFirstRound(t *testing.T, workload, drivers, out string) {
 	t.Helper()
-	jobs, err := runner.Matrix{Profiles: []string{"go-single"}, Drivers: commaList(drivers)}.Prepare(runner.Options{Workload: workload, NodeSchema: cli.Schema{}})
+	jobs, err := runner.Matrix{Profiles: []string{"go-single"}, Drivers: commaList(drivers)}.Prepare(runner.Options{
+		Workload: workload, NodeSchema: cli.Schema{},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +66,9 @@ func writeFirstRound(t *testing.T, workload, drivers, out string) {
 		run.Started = testNow.Add(time.Duration(i) * time.Minute)
 		run.Verdict.Status = results.Valid
 		run.Finished = run.Started.Add(time.Second)
-		run.Phases = []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 9, Count: 9, Rate: 9}}}}
+		run.Phases = []results.Phase{
+			{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 9, Count: 9, Rate: 9}}},
+		}
 		w, err := results.Create(filepath.Join(out, one.Options.Out, "1"), run)
 		if err != nil {
 			t.Fatal(err)
@@ -163,8 +167,10 @@ func TestInterleavedRunsShowNotes(t *testing.T) {
 func TestAllTargetsAreCheckedFirst(t *testing.T) {
 	t.Setenv("JAVA_HOME", t.TempDir())
 	out := filepath.Join(t.TempDir(), "series")
-	_, stderr, code := execute(t, "compare", "smoke.yaml", "--profiles", "go-single,java-single", "--driver", "wire", "--repeat", "1", "--cool-down", "0s", "--out", out)
-	if code != exitFailed || !strings.Contains(stderr, "java-single cannot be started") || isDir(filepath.Join(out, "go-single-wire")) {
+	_, stderr, code := execute(t, "compare", "smoke.yaml", "--profiles", "go-single,java-single", "--driver", "wire",
+		"--repeat", "1", "--cool-down", "0s", "--out", out)
+	if code != exitFailed || !strings.Contains(stderr, "java-single cannot be started") ||
+		isDir(filepath.Join(out, "go-single-wire")) {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 }
@@ -174,11 +180,16 @@ func TestMistypedMetric(t *testing.T) {
 	t.Parallel()
 	out := filepath.Join(t.TempDir(), "series")
 	writeFirstRound(t, "smoke.yaml", "wire,client-go", out)
-	_, stderr, code := execute(t, "compare", "smoke.yaml", "--driver", "wire,client-go", "--repeat", "2", "--cool-down", "0s", "--out", out, "--resume", "--metric", "rush.send.p99.99")
-	if code != exitUsage || !strings.Contains(stderr, "rush.send.rate") || !strings.Contains(stderr, "--resume --out "+out) || isDir(filepath.Join(out, "go-single-wire", "2")) {
+	_, stderr, code := execute(t, "compare", "smoke.yaml", "--driver", "wire,client-go", "--repeat", "2", "--cool-down",
+		"0s", "--out", out, "--resume", "--metric", "rush.send.p99.99")
+	if code != exitUsage || !strings.Contains(stderr, "rush.send.rate") ||
+		!strings.Contains(stderr, "--resume --out "+out) || isDir(filepath.Join(out, "go-single-wire", "2")) {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
-	for metric, near := range map[string]string{"rsh.send.p99": "rush.send.p99", "kill.server": "similar names are", "drain.send.p99": "similar names are", "rush.fulfilment.receive.p99": "", "lost": "", "rush.catchUp": ""} {
+	for metric, near := range map[string]string{
+		"rsh.send.p99": "rush.send.p99", "kill.server": "similar names are", "drain.send.p99": "similar names are",
+		"rush.fulfilment.receive.p99": "", "lost": "", "rush.catchUp": "",
+	} {
 		_, stderr, code := execute(t, "compare", "smoke.yaml", "--driver", "wire,client-go", "--dry-run", "--metric", metric)
 		if rejected := code == exitUsage && strings.Contains(stderr, near); rejected != (near != "") || (code != exitOK && near == "") {
 			t.Errorf("--metric %s: exit code %d: %s", metric, code, stderr)
@@ -194,7 +205,10 @@ func TestUnsavedResultIsPrinted(t *testing.T) {
 	p.view = p.newView("t")
 	rec := &results.Record{Dir: filepath.Join(t.TempDir(), "gone"), Run: results.Run{
 		Started: testNow, Finished: testNow.Add(time.Second), Verdict: results.Verdict{Status: results.Valid},
-		Phases: []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}}},
+		Phases: []results.Phase{
+			{Name: "rush", EndMillis: 1000,
+				Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}},
+		},
 	}}
 	p.RunEnded(runner.Result{Record: rec, Err: errors.New("disk full")})
 	p.summarize()

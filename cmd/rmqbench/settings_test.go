@@ -50,7 +50,8 @@ func TestSettingsAreChecked(t *testing.T) {
 		{"would not start as broker: aclEnable", dryRun("--set", "broker.aclEnable=true")},
 		{"set by rmqbench itself", dryRun("--set", "broker.storePathRootDir=/elsewhere")},
 		{"add --set accessKey=NAME", dryRun("--set", "broker.authenticationEnabled=true")},
-		{"no effect on an external cluster", dryRun("--profile", writeYAML(t, "{name: e, kind: external, namesrv: ['h:1'], settings: {flushDiskType: SYNC_FLUSH}}"))},
+		{"no effect on an external cluster",
+			dryRun("--profile", writeYAML(t, "{name: e, kind: external, namesrv: ['h:1'], settings: {flushDiskType: SYNC_FLUSH}}"))},
 	} {
 		if _, stderr, code := execute(t, tt.args...); code != exitUsage || !strings.Contains(stderr, tt.want) {
 			t.Errorf("%q: exit code %d, %q; want %d, %q", tt.args, code, stderr, exitUsage, tt.want)
@@ -61,7 +62,8 @@ func TestSettingsAreChecked(t *testing.T) {
 // A key that only Java has can be varied by its plain name, with or without jars to check it against.
 func TestVaryJavaSetting(t *testing.T) {
 	t.Parallel()
-	stdout, stderr, code := execute(t, "compare", "smoke.yaml", "--dry-run", "--profile", "java-single", "--vary", "transferMsgByHeap=true,false")
+	stdout, stderr, code := execute(t, "compare", "smoke.yaml", "--dry-run", "--profile", "java-single", "--vary",
+		"transferMsgByHeap=true,false")
 	if code != exitOK || !strings.Contains(stdout, "broker.transferMsgByHeap=false") {
 		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
@@ -70,15 +72,18 @@ func TestVaryJavaSetting(t *testing.T) {
 // The settings of a workload must be those that an external cluster has.
 func TestSettingsOfExternalCluster(t *testing.T) {
 	t.Parallel()
-	target, err := refbroker.Start(t.Context(), refbroker.Config{Dir: t.TempDir(), Broker: map[string]string{"flushDiskType": "SYNC_FLUSH"}})
+	target, err := refbroker.Start(t.Context(),
+		refbroker.Config{Dir: t.TempDir(), Broker: map[string]string{"flushDiskType": "SYNC_FLUSH"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = target.Stop() })
-	_, stderr, code := execute(t, "run", writeYAML(t, "extends: smoke.yaml\nbroker: {flushDiskType: SYNC_FLUSH, traceOn: false, flushDiskTyp: 1}"),
+	_, stderr, code := execute(t, "run",
+		writeYAML(t, "extends: smoke.yaml\nbroker: {flushDiskType: SYNC_FLUSH, traceOn: false, flushDiskTyp: 1}"),
 		"--profile", "external", "--set", "namesrv="+target.NameServer(), "--set", "maxDisk=99%", "--out", t.TempDir())
 	if code != exitUsage || strings.Count(stderr, "is not in force") != 2 ||
-		!strings.Contains(stderr, `uses traceOn="true" instead of "false"`) || !strings.Contains(stderr, "reports no setting flushDiskTyp") {
+		!strings.Contains(stderr, `uses traceOn="true" instead of "false"`) ||
+		!strings.Contains(stderr, "reports no setting flushDiskTyp") {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 }

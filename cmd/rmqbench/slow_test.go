@@ -53,7 +53,8 @@ func TestCapacity(t *testing.T) {
 	}
 	for _, s := range c.Steps {
 		rec, err := results.Open(filepath.Join(out, s.Dir))
-		if err != nil || slices.IndexFunc(rec.Run.Thresholds, func(t results.Threshold) bool { return t.Default }) != 3 { // the third limits errors
+		// the third limits errors
+		if err != nil || slices.IndexFunc(rec.Run.Thresholds, func(t results.Threshold) bool { return t.Default }) != 3 {
 			t.Errorf("step %s is no ordinary run with the thresholds as thresholds: %v", s.Dir, err)
 		}
 	}
@@ -74,8 +75,10 @@ func TestCapacity(t *testing.T) {
 	if code != exitUsage || !strings.Contains(stderr, "was made on another machine (another, ") {
 		t.Errorf("more steps on another machine: exit code %d, %s", code, stderr)
 	}
-	stdout, stderr, code = execute(t, append(args, "--resume", "--outage", "0", "--target", "3k/s", "--retention", "6d12h", "--markdown")...)
-	if code != exitOK || !strings.Contains(stdout, "Plan for 3,000/s") || !strings.Contains(stdout, "× 6.5") || strings.Contains(stderr, "Step") {
+	stdout, stderr, code = execute(t,
+		append(args, "--resume", "--outage", "0", "--target", "3k/s", "--retention", "6d12h", "--markdown")...)
+	if code != exitOK || !strings.Contains(stdout, "Plan for 3,000/s") || !strings.Contains(stdout, "× 6.5") ||
+		strings.Contains(stderr, "Step") {
 		t.Errorf("planning again: exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
 	}
 }
@@ -85,7 +88,8 @@ func TestCapacityInterrupted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	out := filepath.Join(dir, "search")
-	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--threshold", "lost==0", "--max-rate", "300/s",
+	args := []string{"capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--threshold",
+		"lost==0", "--max-rate", "300/s",
 		"--generators", "2"}
 	var stderr bytes.Buffer
 	var code int
@@ -105,7 +109,8 @@ func TestCapacityInterrupted(t *testing.T) {
 		}
 		code = s.main(ctx)
 	})
-	if code != exitFailed || c.Steps[len(c.Steps)-1].Rate != 200 || len(c.Interrupted) != 1 || c.Result.Rate != 200 || !c.Finished.IsZero() {
+	if code != exitFailed || c.Steps[len(c.Steps)-1].Rate != 200 || len(c.Interrupted) != 1 || c.Result.Rate != 200 ||
+		!c.Finished.IsZero() {
 		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr.String())
 	}
 	if !strings.Contains(stderr.String(), "rush at 200/s has met the thresholds so far; continue with --resume") {
@@ -132,7 +137,8 @@ func TestCapacityInterrupted(t *testing.T) {
 func TestCapacityNoRateMeetsThresholds(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	_, stderr, code := execute(t, "capacity", writeFile(t, dir, "sale.yaml", strings.Replace(tinySale, "200/s", "3/s", 1)), "--driver", "wire",
+	_, stderr, code := execute(t, "capacity", writeFile(t, dir, "sale.yaml", strings.Replace(tinySale, "200/s", "3/s", 1)),
+		"--driver", "wire",
 		"--out", filepath.Join(dir, "search"), "--threshold", "send.mean<=1us", "--max-rate", "3/s")
 	if code != exitThreshold || !strings.Contains(stderr, "no rate meets the thresholds: at 1/s, send.mean <= 1us (it was ") {
 		t.Errorf("exit code %d: %s", code, stderr)
@@ -154,8 +160,10 @@ func TestCapacityExternal(t *testing.T) {
 	var stdout, stderr string
 	var code int
 	c := undisturbedSearch(t, out, func() {
-		stdout, stderr, code = execute(t, "capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out", out, "--json",
-			"--profile", profile, "--set", "namesrv="+cluster.NameServer(), "--max-rate", "300/s", "--threshold", "lost==0", "--outage", "0")
+		stdout, stderr, code = execute(t, "capacity", writeFile(t, dir, "sale.yaml", tinySale), "--driver", "wire", "--out",
+			out, "--json",
+			"--profile", profile, "--set", "namesrv="+cluster.NameServer(), "--max-rate", "300/s", "--threshold", "lost==0",
+			"--outage", "0")
 	})
 	if code != exitOK || c.Result.Rate != 300 || c.Plan.StoredBytes < 1024 || c.NodeCores != 0 || c.Profile.File != profile {
 		t.Fatalf("exit code %d, kept %+v\n%s", code, c, stderr)
@@ -177,7 +185,10 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 	}
 	t.Parallel()
 	root := filepath.Join(t.TempDir(), "series")
-	args := []string{"run", writeFile(t, t.TempDir(), "sale.yaml", tinySale), "--driver", "wire", "--quiet", "--out", root, "--repeat", "3", "--set", "scale=0.2"}
+	args := []string{
+		"run", writeFile(t, t.TempDir(), "sale.yaml", tinySale), "--driver", "wire", "--quiet", "--out", root, "--repeat",
+		"3", "--set", "scale=0.2",
+	}
 	if _, stderr, code := execute(t, append(args, "--dry-run")...); code != 0 {
 		t.Fatalf("%d: %s", code, stderr)
 	}
@@ -207,7 +218,8 @@ func TestResumedSeriesMakesTheRest(t *testing.T) {
 		t.Fatal(err)
 	}
 	stdout, stderr, code = execute(t, one...)
-	if code == exitUsage || code == exitFailed || strings.Count(stdout, "\n") != 3 || listDir(t, root) != "1 2 2-incomplete 3 3-incomplete" {
+	if code == exitUsage || code == exitFailed || strings.Count(stdout, "\n") != 3 ||
+		listDir(t, root) != "1 2 2-incomplete 3 3-incomplete" {
 		t.Errorf("exit code %d, %s: %s%s", code, listDir(t, root), stdout, stderr)
 	}
 	after, err := os.ReadFile(filepath.Join(root, "1", results.RunFile))
@@ -243,7 +255,8 @@ limits: {lateness: 1m, drops: 100%}
 func TestRemotingDriversThroughProxy(t *testing.T) {
 	t.Parallel()
 	profile := filepath.Join(t.TempDir(), "two.yaml")
-	const two = "{name: two, kind: go, nodes: [{name: ns, role: namesrv}, {name: a, role: broker}, {name: b, role: broker}, {name: p, role: proxy}]}"
+	const two = "{name: two, kind: go, nodes: [{name: ns, role: namesrv}, {name: a, role: broker}, {name: b, role: " +
+		"broker}, {name: p, role: proxy}]}"
 	if err := os.WriteFile(profile, []byte(two), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -253,7 +266,8 @@ func TestRemotingDriversThroughProxy(t *testing.T) {
 	} {
 		t.Run(driver, func(t *testing.T) {
 			t.Parallel()
-			if build, _ := debug.ReadBuildInfo(); driver == "client-go" && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+			if build, _ := debug.ReadBuildInfo(); driver == "client-go" &&
+				slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 				t.Skip("the official client has data races of its own")
 			}
 			run := runThroughProxy(t, proxyWorkload, append(args, "--driver", driver)...)
@@ -329,7 +343,8 @@ func TestRunWithUI(t *testing.T) {
 	events := make(chan string, 1)
 	s := &state{getenv: func(string) string { return "" }, stdout: io.Discard,
 		signals: func() (<-chan os.Signal, func()) { return nil, func() {} },
-		args: []string{"run", "--ui=127.0.0.1:0", "--repeat", "2", "--rate", "100/s", "--duration", "100ms", "--group", "none", "--quiet",
+		args: []string{"run", "--ui=127.0.0.1:0", "--repeat", "2", "--rate", "100/s", "--duration", "100ms", "--group",
+			"none", "--quiet",
 			"--out", filepath.Join(t.TempDir(), "new"), "--set", "limits.lateness=1m", "--set", "producers.producer.timeout=1m",
 			"--set", "broker.waitTimeMillsInSendQueue=60000", "--set", "broker.osPageCacheBusyTimeOutMills=60000"}}
 	s.stderr = &pageOpener{func(url string) {
@@ -364,7 +379,9 @@ func TestUnknownUser(t *testing.T) {
 			return
 		}
 		self := protocol.BrokerData{Cluster: "c", BrokerName: "broker-a", BrokerAddrs: map[int64]string{0: r.Conn.Local().String()}}
-		r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": self}})})
+		r.Reply(&protocol.Command{
+			Body: protocol.Marshal(&protocol.ClusterInfo{BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": self}}),
+		})
 	})
 	addr, err := server.Listen("127.0.0.1:0")
 	if err != nil {
@@ -376,8 +393,10 @@ func TestUnknownUser(t *testing.T) {
 		"the target has access control: add --set accessKey=NAME":      nil,
 		"access control does not know the user: check accessKey, and ": {"--set", "accessKey=bench"},
 	} {
-		stdout, stderr, code := executeWith(t, map[string]string{runner.SecretKeyEnv: "hush"}, append(append(args, t.TempDir()), user...)...)
-		if code != exitUsage || stdout != "" || !strings.Contains(stderr, want) || strings.Count(stderr, "check signature failed") != 1 {
+		stdout, stderr, code := executeWith(t, map[string]string{runner.SecretKeyEnv: "hush"},
+			append(append(args, t.TempDir()), user...)...)
+		if code != exitUsage || stdout != "" || !strings.Contains(stderr, want) ||
+			strings.Count(stderr, "check signature failed") != 1 {
 			t.Errorf("exit code %d\nstdout: %s\nstderr: %s", code, stdout, stderr)
 		}
 	}
@@ -403,7 +422,8 @@ func TestWrongPort(t *testing.T) {
 			_ = conn.Close()
 		}
 	}()
-	addresses := strings.NewReplacer("NS", c.NameServer(), "BROKER", c.Brokers()[0].Addr, "GRPC", c.Proxy(), "REMOTING", c.RemotingProxy(),
+	addresses := strings.NewReplacer("NS", c.NameServer(), "BROKER", c.Brokers()[0].Addr, "GRPC", c.Proxy(), "REMOTING",
+		c.RemotingProxy(),
 		"WEB", web.Listener.Addr().String(), "OTHER", other.Addr().String())
 	var runs sync.WaitGroup // some wait for a timeout
 	for args, want := range map[string]string{

@@ -49,7 +49,9 @@ func TestDryRunListsFilesAndCommands(t *testing.T) {
 	for _, command := range []string{"validate", "validate --json", "validate smoke"} {
 		expectOutput(t, command+" "+workload, exitOK, body, trace)
 	}
-	for _, command := range []string{"run", "run --json", "compare --driver wire,client-go", "capacity --max-rate 1000/s --threshold send.p99<=1s"} {
+	for _, command := range []string{
+		"run", "run --json", "compare --driver wire,client-go", "capacity --max-rate 1000/s --threshold send.p99<=1s",
+	} {
 		expectOutput(t, command+" --dry-run --profile "+profile+" "+workload, exitOK, body, trace, profile, "./halt b", "./boot b")
 	}
 	expectOutput(t, "features --dry-run --profile "+profile, exitOK, "./halt b")
@@ -69,7 +71,8 @@ func TestFilesDoNotReplaceBuiltInNames(t *testing.T) {
 	expectOutput(t, "run --dry-run smoke", exitOK, "Target: go-single, go nodes", "fulfilment")
 	expectOutput(t, "run --dry-run a.yaml --namesrv n:1", exitOK, "Target: external,", "fulfilment")
 	for _, file := range []string{"smoke.yaml", "b.yaml"} {
-		expectOutput(t, "run --dry-run --profile go-single.yaml "+file, exitOK, "p (go-single.yaml)", "planted", "smoke.yaml is used, not the built-in")
+		expectOutput(t, "run --dry-run --profile go-single.yaml "+file, exitOK, "p (go-single.yaml)", "planted",
+			"smoke.yaml is used, not the built-in")
 	}
 }
 

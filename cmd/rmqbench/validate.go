@@ -46,7 +46,8 @@ func newValidate(s *state) *cobra.Command {
 			return s.validate(args[0], f)
 		},
 	}
-	cmd.Flags().BoolVar(&schema, "schema", false, "print the JSON Schema of workload files, with which editors complete and check them")
+	cmd.Flags().BoolVar(&schema, "schema", false,
+		"print the JSON Schema of workload files, with which editors complete and check them")
 	cmd.Flags().StringArrayVar(&f.set, "set", nil, "override one value, `path=value`; may be repeated")
 	cmd.Flags().StringVar(&f.profile, "profile", "", "`NAME|FILE` of a target that the workload is for")
 	cmd.Flags().StringVar(&f.driver, "driver", "", "`NAME` of the driver that the workload is for")
@@ -105,7 +106,8 @@ func (s *state) validateAll(all []string, f *runFlags) error {
 		result := validation{Valid: err == nil, File: workload}
 		var text i18n.Message
 		if err == nil {
-			result.Plan, text = plan.WithoutSecrets(), i18n.Sprintf("%s: valid\n%s", workload, asLines(append(plan.DescribeFiles(), warnings)))
+			result.Plan, text = plan.WithoutSecrets(), i18n.Sprintf("%s: valid\n%s", workload,
+				asLines(append(plan.DescribeFiles(), warnings)))
 		} else {
 			code = cmp.Or(code, exitCode(err))
 			failed = failed + 1

@@ -49,7 +49,9 @@ func TestSenders(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cfg := driver.ProducerConfig{Topic: "t", MaxInFlight: 1}
-			l, err := ConnectSenders(t.Context(), &server{third: c.third}, cfg, 2, func(_ *driver.Message, n int) bool { return n < c.sends })
+			l, err := ConnectSenders(t.Context(), &server{third: c.third}, cfg, 2, func(_ *driver.Message, n int) bool {
+				return n < c.sends
+			})
 			if err != nil {
 				t.Fatal(err)
 			}

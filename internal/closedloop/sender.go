@@ -22,7 +22,9 @@ type NextMessage func(m *driver.Message, number int) bool
 
 // ConnectSenders returns a load of producers, each of which keeps cfg.MaxInFlight sends in flight, to the topics of cfg in
 // turn. A send that is rejected with SYSTEM_BUSY is repeated, and any other failure is an error of the load.
-func ConnectSenders(ctx context.Context, d driver.Driver, cfg driver.ProducerConfig, producers int, next NextMessage) (l Load, err error) {
+func ConnectSenders(
+	ctx context.Context, d driver.Driver, cfg driver.ProducerConfig, producers int, next NextMessage,
+) (l Load, err error) {
 	topics := cfg.Topics()
 	for i := range producers {
 		s := &sender{next: next, topics: topics, firstTopic: i * len(topics) / producers, stopped: make(chan error, cfg.MaxInFlight)}

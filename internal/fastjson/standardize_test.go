@@ -16,7 +16,8 @@ var standardizeTests = []struct{ name, in, want string }{
 	{"standard", `{"a":[1,-2.5e3,true,false,null,"x"]}`, `{"a":[1,-2.5e3,true,false,null,"x"]}`},
 	{"numbers as keys", "{0:\"a\",\n\t-1 : 2}", `{"0":"a","-1":2}`},
 	{"consumer offsets", "{\"offsetTable\":{\"T@G\":{0:5,1:7\n\t}}}", `{"offsetTable":{"T@G":{"0":5,"1":7}}}`},
-	{"objects as keys", `{"t":{{"b":"x","q":0}:5,{"b":"y","q":1}:{}}}`, `{"t":{"{\"b\":\"x\",\"q\":0}":5,"{\"b\":\"y\",\"q\":1}":{}}}`},
+	{"objects as keys", `{"t":{{"b":"x","q":0}:5,{"b":"y","q":1}:{}}}`,
+		`{"t":{"{\"b\":\"x\",\"q\":0}":5,"{\"b\":\"y\",\"q\":1}":{}}}`},
 	{"object keys in object keys", `{{{1:2}:3}:4}`, `{"{\"{\\\"1\\\":2}\":3}":4}`},
 	{"bare words as keys", `{abc:1,null:2,true:3}`, `{"abc":1,"null":2,"true":3}`},
 	{"single quotes", `{'a"b':'c\'d'}`, `{"a\"b":"c'd"}`},
@@ -27,10 +28,12 @@ var standardizeTests = []struct{ name, in, want string }{
 	{"NaN", `[NaN,undefined]`, `[null,null]`},
 	{"reference to a member", `{"a":{"x":1},"b":{"$ref":"$.a"}}`, `{"a":{"x":1},"b":{"x":1}}`},
 	{"reference into a list", `{"a":[{},{"x":1}],"b":{"$ref":"$.a[1].x"}}`, `{"a":[{},{"x":1}],"b":1}`},
-	{"reference with escapes", `{"t":{"%RETRY%g-1":{"k":"v"},"u":{"$ref":"$.t.\\%RETRY\\%g\\-1"}}}`, `{"t":{"%RETRY%g-1":{"k":"v"},"u":{"k":"v"}}}`},
+	{"reference with escapes", `{"t":{"%RETRY%g-1":{"k":"v"},"u":{"$ref":"$.t.\\%RETRY\\%g\\-1"}}}`,
+		`{"t":{"%RETRY%g-1":{"k":"v"},"u":{"k":"v"}}}`},
 	{"reference by number", `{"t":{5:{"k":1}},"u":{"$ref":"$.t[5]"}}`, `{"t":{"5":{"k":1}},"u":{"k":1}}`},
 	{"reference to a reference", `{"a":{"x":1},"b":{"$ref":"$.a"},"c":{"$ref":"$.b.x"}}`, `{"a":{"x":1},"b":{"x":1},"c":null}`},
-	{"reference to nothing", `{"a":{"$ref":"$.b"},"c":{"$ref":".."},"d":{"$ref":"$"},"e":{"$ref":"$.a[9]"}}`, `{"a":null,"c":null,"d":null,"e":null}`},
+	{"reference to nothing", `{"a":{"$ref":"$.b"},"c":{"$ref":".."},"d":{"$ref":"$"},"e":{"$ref":"$.a[9]"}}`,
+		`{"a":null,"c":null,"d":null,"e":null}`},
 	{"member named so", `{"$ref":5,"x":1}`, `{"$ref":5,"x":1}`},
 }
 
@@ -58,10 +61,12 @@ func TestToStandardRejectsMalformedInput(t *testing.T) {
 	tests := map[string]string{
 		"nothing": "", "blank": " \n", "open object": `{"a":1`, "open list": `[1`, "open string": `"a`, "open escape": `"a\`,
 		"bad escape": `"\x"`, "short unicode": `"\u12"`, "no colon": `{"a" 1}`, "no comma": `[1 2]`, "two values": `1 2`,
-		"unknown literal": `[maybe]`, "bad number": `[01]`, "closing only": `}`, "mixed brackets": `[1}`, "zero byte": "\x00", "zero byte in the middle": "{\x00}",
-		"too deep": strings.Repeat("[", 1000), "too deep keys": strings.Repeat("{", 1000),
+		"unknown literal": `[maybe]`, "bad number": `[01]`, "closing only": `}`, "mixed brackets": `[1}`, "zero byte": "\x00",
+		"zero byte in the middle": "{\x00}",
+		"too deep":                strings.Repeat("[", 1000), "too deep keys": strings.Repeat("{", 1000),
 		"cycle": `{"a":{"b":{"$ref":"$.a"}}}`, "growing references": bomb + "}",
-		"a long path, again and again": `{"x":{"$ref":"$.` + strings.Repeat("a", 1<<16) + `"},"y":[` + strings.Repeat(`{"$ref":"$.x"},`, 1000) + `]}`,
+		"a long path, again and again": `{"x":{"$ref":"$.` + strings.Repeat("a",
+			1<<16) + `"},"y":[` + strings.Repeat(`{"$ref":"$.x"},`, 1000) + `]}`,
 	}
 	for name, in := range tests {
 		if got, err := ToStandard([]byte(in)); !errors.Is(err, ErrBadJSON) {
@@ -99,7 +104,8 @@ func FuzzToStandard(f *testing.F) {
 		if !json.Valid(out) {
 			t.Fatalf("not JSON: %q", out)
 		}
-		if standard && !bytes.Contains(out, []byte(`ref`)) && !bytes.Contains(src, []byte("ref")) && !bytes.Contains(src, []byte(`\u`)) {
+		if standard && !bytes.Contains(out, []byte(`ref`)) && !bytes.Contains(src, []byte("ref")) &&
+			!bytes.Contains(src, []byte(`\u`)) {
 			if err := json.Unmarshal(out, &got); err != nil || !reflect.DeepEqual(got, want) {
 				t.Fatalf("%q became %q", src, out)
 			}

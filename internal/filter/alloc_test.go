@@ -8,7 +8,8 @@ import (
 
 // TestMatchAllocates checks that Match does not allocate.
 func TestMatchAllocates(t *testing.T) {
-	f, err := Compile("(a > 3 OR b BETWEEN 1.0 AND 9.5) AND c IN ('x', 'y') AND d IS NOT NULL AND e NOT CONTAINS 'q' AND f = TRUE AND g > h")
+	f, err := Compile(
+		"(a > 3 OR b BETWEEN 1.0 AND 9.5) AND c IN ('x', 'y') AND d IS NOT NULL AND e NOT CONTAINS 'q' AND f = TRUE AND g > h")
 	if err != nil {
 		t.Fatal(err)
 	}

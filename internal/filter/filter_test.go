@@ -104,7 +104,9 @@ var tables = []string{"testdata/expressions.txt", "testdata/generated.txt"}
 
 // queries returns the queries that check the table against Java.
 func (tab *table) queries() queries {
-	return expressionQueries(tab.path, tab.properties, tab.expressions, func(t *testing.T, outputs []evalResult) { tab.compare(t, "Java says", outputs) })
+	return expressionQueries(tab.path, tab.properties, tab.expressions, func(t *testing.T, outputs []evalResult) {
+		tab.compare(t, "Java says", outputs)
+	})
 }
 
 // TestExpressions compares the result of every expression in the tables, on every property string, with Java's.
@@ -150,8 +152,10 @@ var huge = []struct {
 	{"name of 100000 letters", strings.Repeat("n", 100_000) + " IS NULL", evalResult{results: "T"}, evalResult{results: "T"}},
 	{"string of 100000 letters", "b = '" + strings.Repeat("x", 100_000) + "'", evalResult{results: "F"}, evalResult{results: "F"}},
 	{"number of 1000 digits", "5 < 1" + strings.Repeat("0", 1000) + ".5", evalResult{err: tooGreat}, evalResult{err: tooGreat}},
-	{"fraction of 100000 digits", "b IS NULL OR 5 > 4." + strings.Repeat("9", 100_000), evalResult{results: "F"}, evalResult{results: "F"}},
-	{"comment of 20000 bytes", "b = /*" + strings.Repeat("*", 20_000) + "*/ 'x'", evalResult{results: "T"}, evalResult{results: "T"}},
+	{"fraction of 100000 digits", "b IS NULL OR 5 > 4." + strings.Repeat("9", 100_000), evalResult{results: "F"},
+		evalResult{results: "F"}},
+	{"comment of 20000 bytes", "b = /*" + strings.Repeat("*", 20_000) + "*/ 'x'", evalResult{results: "T"},
+		evalResult{results: "T"}},
 	{"2000 minus signs after it", "b = 'x'" + strings.Repeat("-", 2000), evalResult{results: "T"}, evalResult{results: "T"}},
 }
 
@@ -193,8 +197,10 @@ func TestHostile(t *testing.T) {
 	t.Parallel()
 	const size = 1 << 20
 	for _, part := range []string{
-		"(", "(((", "NOT ", "-", "- ", "+", "+(", "-(", "'", "''", "' ", "\"", "/*", "/**/", "--", "--\n", "a=", "a AND ", "a=a IS NULL OR ",
-		"a IN('", "a IN('','", "a BETWEEN ", "a NOT ", "9", "1e", ".", "é", "😀", "\x00", "\xff", " ", "\n", "a CONTAINS '' ", "+(a=1)AND ", "TRUE>",
+		"(", "(((", "NOT ", "-", "- ", "+", "+(", "-(", "'", "''", "' ", "\"", "/*", "/**/", "--", "--\n", "a=", "a AND ",
+		"a=a IS NULL OR ",
+		"a IN('", "a IN('','", "a BETWEEN ", "a NOT ", "9", "1e", ".", "é", "😀", "\x00", "\xff", " ", "\n", "a CONTAINS '' ",
+		"+(a=1)AND ", "TRUE>",
 	} {
 		began := time.Now()
 		f, err := Compile(strings.Repeat(part, size/len(part)))

@@ -23,7 +23,8 @@ func TestErrorf(t *testing.T) {
 		{fmt.Errorf("%w", inner), innerMessage},
 		{two, Message{"%w: %w", []Message{Plain(fs.ErrClosed.Error()), innerMessage}, two.Error()}},
 		{errors.Join(io.EOF, inner), Message{"%s\n%s", []Message{Plain("EOF"), innerMessage}, "EOF\n" + inner.Error()}},
-		{&fs.PathError{Op: "read", Path: "b", Err: inner}, Message{"%s%s", []Message{Plain("read b: "), innerMessage}, "read b: " + inner.Error()}},
+		{&fs.PathError{Op: "read", Path: "b", Err: inner},
+			Message{"%s%s", []Message{Plain("read b: "), innerMessage}, "read b: " + inner.Error()}},
 		{fmt.Errorf("%w, twice", inner), Plain(inner.Error() + ", twice")},
 	} {
 		if d := cmp.Diff(c.want, MessageOf(c.err)); d != "" {

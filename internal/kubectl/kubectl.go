@@ -49,7 +49,8 @@ func (c Client) Command(ctx context.Context, args ...string) *exec.Cmd {
 
 // Run runs kubectl with the input, and returns its output. The error is kubectl's own message, or the cause of ctx.
 func (c Client) Run(ctx context.Context, input []byte, args ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, i18n.Errorf("kubectl %s: no response from the API server within %s", args[0], timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout,
+		i18n.Errorf("kubectl %s: no response from the API server within %s", args[0], timeout))
 	defer cancel()
 	var stderr strings.Builder
 	cmd := c.Command(ctx, args...)
@@ -112,5 +113,6 @@ func (c Client) Resolve(ctx context.Context) (Client, error) {
 	case c.Context == "" && c.Namespace != "" && os.Getenv("KUBERNETES_SERVICE_HOST") != "":
 		return c, nil // in a pod, kubectl uses the pod's service account
 	}
-	return c, i18n.Errorf("no Kubernetes cluster is selected: set KUBECONFIG, or name one of the kubeconfig's contexts with --context (%w)", err)
+	return c, i18n.Errorf(
+		"no Kubernetes cluster is selected: set KUBECONFIG, or name one of the kubeconfig's contexts with --context (%w)", err)
 }

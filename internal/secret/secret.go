@@ -32,15 +32,17 @@ var (
 	// quantity matches booleans, very short words such as "off", and lists of numbers with optional units.
 	quantity = regexp.MustCompile(`(?i)^(true|false|\w{1,3}|(-?\d[\d.]*(e-?\d+|[kmgt]i?b?|ms|[bshd%])?([ ,;]+|$))*)$`)
 	// publicKey matches the endings of the keys whose values are words, names, addresses or paths.
-	publicKey = regexp.MustCompile(`(?i)(names?|types?|roles?|mode|level|policy|strategy|provider|plugin|class|version|format|list|` +
-		`id|group|topic|cluster|addr|address|ip\d|host|domain|peers|voters|servers|listeners|target|protocol|\.map|mechanisms?|` +
-		`paths?|dirs?|directory|file|home|CommitLog|Identity|Checkpoint|label|acks|compression\w*|\bsasl|client\.auth|handling|` +
-		`backend|rocketmq|machine|warmUp|durability)$`)
+	publicKey = regexp.MustCompile(
+		`(?i)(names?|types?|roles?|mode|level|policy|strategy|provider|plugin|class|version|format|list|` +
+			`id|group|topic|cluster|addr|address|ip\d|host|domain|peers|voters|servers|listeners|target|protocol|\.map|mechanisms?|` +
+			`paths?|dirs?|directory|file|home|CommitLog|Identity|Checkpoint|label|acks|compression\w*|\bsasl|client\.auth|handling|` +
+			`backend|rocketmq|machine|warmUp|durability)$`)
 
 	// argument finds the values in a command line that follow an assignment or announce a login. They never include
 	// the shell's operators, so that concealing cannot hide a command.
 	argument = regexp.MustCompile(`((?:^|\s)(?:-D[\w.-]+|-(?:java)?agent[^\s=]+|[A-Z][A-Z\d_]*)=|[?&][\w.-]+=|` +
-		`(?i:(?:` + names + `)[\w.-]*"?(?:=|: ?)|-[\w-]*(?:` + names + `)[\w-]* |bearer |basic |sshpass -p ?|(?:-u|--user) ['"]?[\w.@-]+:))` +
+		`(?i:(?:` + names + `)[\w.-]*"?(?:=|: ?)|-[\w-]*(?:` + names +
+		`)[\w-]* |bearer |basic |sshpass -p ?|(?:-u|--user) ['"]?[\w.@-]+:))` +
 		`('[^'$\x60;&|\n]*'|"[^"$\x60;&|\n]*"|[^\s'"$\x60;&|<>()]+)`)
 	argumentUser = regexp.MustCompile(`(://)[^\s\x60;&|<>()]+@`)
 	configLine   = regexp.MustCompile(`(?m)^([^\s=<]+)( ?= ?)([^\r\n]*)`)

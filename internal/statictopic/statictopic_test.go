@@ -26,7 +26,8 @@ func TestAt(t *testing.T) {
 		gen      int32
 		physical int64
 	}{
-		{moved, 0, 0, 0}, {moved, 41, 0, 41}, {moved, 9_999, 0, 9_999}, {moved, 10_000, 1, 0}, {moved, math.MaxInt64, 1, math.MaxInt64 - 10_000},
+		{moved, 0, 0, 0}, {moved, 41, 0, 41}, {moved, 9_999, 0, 9_999}, {moved, 10_000, 1, 0}, {moved, math.MaxInt64, 1,
+			math.MaxInt64 - 10_000},
 	} {
 		p := c.h.At(c.offset)
 		if p.Gen != c.gen || Physical(p, c.offset) != c.physical {

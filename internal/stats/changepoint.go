@@ -99,7 +99,8 @@ func splitSeries(values []float64, first int, o Options, random *rand.Rand) []in
 			return nil
 		}
 	}
-	return slices.Concat(splitSeries(values[:at], first, o, random), []int{first + at}, splitSeries(values[at:], first+at, o, random))
+	return slices.Concat(splitSeries(values[:at], first, o, random), []int{first + at},
+		splitSeries(values[at:], first+at, o, random))
 }
 
 // splitFinder holds a buffer that is reused across permutations.

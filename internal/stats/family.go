@@ -42,7 +42,8 @@ func CompareAll(all []Metric, o Options) []Effect {
 		e.Result = e.classify(lowest, m.options(o))
 		e.Detectable = math.Inf(1)
 		if lowest <= o.alpha() {
-			e.Detectable = minDetectableChange(*e, m.options(o).MinEffect, min(o.Confidence, 0.95), normalQuantile(1-o.alpha()/float64(len(all))))
+			e.Detectable = minDetectableChange(*e, m.options(o).MinEffect, min(o.Confidence, 0.95),
+				normalQuantile(1-o.alpha()/float64(len(all))))
 		}
 	}
 	return out

@@ -57,7 +57,8 @@ func TestCompare(t *testing.T) {
 			t.Parallel()
 			e := Compare(c.base, c.other, Options{Better: c.better})
 			if e.Result != c.word || math.Abs(e.Ratio-c.ratio) > 1e-9 {
-				t.Errorf("got %q, ratio %v, P %v, interval %v to %v; want %q, ratio %v", e.Result, e.Ratio, e.P, e.Low, e.High, c.word, c.ratio)
+				t.Errorf("got %q, ratio %v, P %v, interval %v to %v; want %q, ratio %v", e.Result, e.Ratio, e.P, e.Low, e.High,
+					c.word, c.ratio)
 			}
 			for _, v := range []float64{e.Base, e.Other, e.Ratio, e.Low, e.High, e.P, e.Detectable} {
 				if math.IsNaN(v) || v < 0 {

@@ -138,7 +138,8 @@ func (p *yamlParser) checkTokens(tokens token.Tokens) bool {
 		if u, found := unsupportedTokens[tk.Type]; found {
 			p.Report(p.tokenSpan(tk), "", i18n.Sprintf("%s are not part of the language", u.name), u.hint)
 		} else if tk.Type == token.DocumentHeaderType && started {
-			p.Report(p.tokenSpan(tk), "", i18n.Sprintf("a second YAML document starts here"), i18n.Sprintf("one file holds one %s", p.Noun))
+			p.Report(p.tokenSpan(tk), "", i18n.Sprintf("a second YAML document starts here"),
+				i18n.Sprintf("one file holds one %s", p.Noun))
 		}
 		started = started || tk.Type != token.CommentType
 		if !p.Scripts && !p.checkSingleLine(tokens, i) {

@@ -23,7 +23,9 @@ func readSockets() map[socket]tcpCounters {
 		}
 		if s := (socket{addressOf(unix.Getsockname(fd)), addressOf(unix.Getpeername(fd))}); s.remote.IsValid() {
 			// Subtract the needless retransmissions, which the peer reports with D-SACK.
-			all[s] = tcpCounters{info.Data_segs_out, info.Total_retrans - info.Dsack_dups, info.Data_segs_in, info.Rcv_ooopack, info.Min_rtt}
+			all[s] = tcpCounters{
+				info.Data_segs_out, info.Total_retrans - info.Dsack_dups, info.Data_segs_in, info.Rcv_ooopack, info.Min_rtt,
+			}
 		}
 	}
 	return all

@@ -129,7 +129,8 @@ func lockDir(ctx context.Context, dir string) (io.Closer, error) {
 		return nil, usagef("locking the cluster's directory %s: %w; name another one with --dir", dir, err)
 	}
 	if u, err := readEndpoint(dir); err == nil && u.reachable(ctx) {
-		return nil, usagef("a cluster is up in %s already (%s): stop it with `rmqbench cluster down`, or use another --dir", dir, u.Profile)
+		return nil, usagef("a cluster is up in %s already (%s): stop it with `rmqbench cluster down`, or use another --dir",
+			dir, u.Profile)
 	}
 	return nil, usagef("a cluster is starting or stopping in %s: wait until it is done, or use another --dir", dir)
 }
@@ -164,7 +165,14 @@ func Serve(ctx, abort context.Context, dir string, p *profiles.Profile, opt prof
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s := &server{notice: opt.Notice, profile: p, cluster: cluster, token: rand.Text(), requestStop: cancel, stopped: make(chan struct{})}
+	s := &server{
+		notice:      opt.Notice,
+		profile:     p,
+		cluster:     cluster,
+		token:       rand.Text(),
+		requestStop: cancel,
+		stopped:     make(chan struct{}),
+	}
 	go s.reportExits()
 	return s.serve(ctx, dir, func() error { return errors.Join(cluster.Stop(abort), clean()) })
 }
@@ -204,7 +212,8 @@ func (s *server) serve(ctx context.Context, dir string, stop func() error) error
 	go func() { _ = httpServer.Serve(l) }()
 	file := filepath.Join(dir, stateFile)
 	if err = s.writeEndpoint(file, l.Addr().String()); err == nil {
-		s.notice(i18n.Sprintf("%s is up at %s", s.profile.Name, cmp.Or(cmp.Or(s.cluster.NameServers()...), s.cluster.Nodes()[0].Address)))
+		s.notice(i18n.Sprintf("%s is up at %s", s.profile.Name,
+			cmp.Or(cmp.Or(s.cluster.NameServers()...), s.cluster.Nodes()[0].Address)))
 		<-ctx.Done()
 		err = os.Remove(file)
 	}
@@ -315,7 +324,15 @@ func (s *server) handleStatus(w http.ResponseWriter, r *http.Request) {
 }
 
 func statusOf(n profiles.Node, roles *profiles.Roles, known bool) NodeStatus {
-	out := NodeStatus{Name: n.Name, Kind: n.Kind, Role: n.Role, Group: n.Group, PID: n.PID, Address: n.Address, Endpoints: n.Endpoints}
+	out := NodeStatus{
+		Name:      n.Name,
+		Kind:      n.Kind,
+		Role:      n.Role,
+		Group:     n.Group,
+		PID:       n.PID,
+		Address:   n.Address,
+		Endpoints: n.Endpoints,
+	}
 	switch role := roles.Of(n); {
 	case n.PID == 0:
 		out.Role = "down"

@@ -11,9 +11,10 @@ import (
 
 func TestStatusOf(t *testing.T) {
 	t.Parallel()
-	roles := &profiles.Roles{Leader: "c:1", Groups: []profiles.Group{{Name: "a", Master: "b:2", Epoch: 3, Replicas: []profiles.Replica{
-		{Address: "b:2", Offset: 100, InSync: true}, {Address: "b:1", ID: 1, Offset: 60}, {Address: "b:3", ID: 3, Offset: -1},
-	}}}}
+	roles := &profiles.Roles{Leader: "c:1",
+		Groups: []profiles.Group{{Name: "a", Master: "b:2", Epoch: 3, Replicas: []profiles.Replica{
+			{Address: "b:2", Offset: 100, InSync: true}, {Address: "b:1", ID: 1, Offset: 60}, {Address: "b:3", ID: 3, Offset: -1},
+		}}}}
 	broker := func(address string) profiles.Node {
 		return profiles.Node{Role: profiles.RoleBroker, Group: "a", Address: address, PID: 1}
 	}

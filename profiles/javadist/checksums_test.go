@@ -24,7 +24,8 @@ func TestDownloadsAreVerified(t *testing.T) {
 			`for a in "$@"; do case $a in -DoutputDirectory=*) mkdir "${a#*=}" && cd "${a#*=}" || exit;; esac; done; `+tt.script)
 		notices := ""
 		d, err := Product{Name: "Kafka", Version: tt.version}.Fetch(t.Context(), func(m i18n.Message) { notices += m.Text })
-		if d.isCached() != (tt.problem == "") || !strings.Contains(fmt.Sprint(err), tt.problem) || !strings.Contains(notices, tt.notice) {
+		if d.isCached() != (tt.problem == "") || !strings.Contains(fmt.Sprint(err), tt.problem) ||
+			!strings.Contains(notices, tt.notice) {
 			t.Errorf("%s: cached %t, error %v, notices %q", tt.script, d.isCached(), err, notices)
 		}
 	}

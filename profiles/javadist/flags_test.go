@@ -17,10 +17,13 @@ func TestFlags(t *testing.T) {
 		role       string
 		has, lacks string
 	}{
-		{"5.3.3", 17, "broker", "-XX:MaxDirectMemorySize=15g -XX:+AlwaysPreTouch -XX:G1HeapRegionSize=16m -XX:+IgnoreUnrecognizedVMOptions", "-verbose:gc -XX:MetaspaceSize=128m"},
+		{"5.3.3", 17, "broker",
+			"-XX:MaxDirectMemorySize=15g -XX:+AlwaysPreTouch -XX:G1HeapRegionSize=16m -XX:+IgnoreUnrecognizedVMOptions",
+			"-verbose:gc -XX:MetaspaceSize=128m"},
 		{"5.10.0", 21, "broker", "-XX:-UseBiasedLocking -XX:+IgnoreUnrecognizedVMOptions", "-Drocketmq.client.logUseSlf4j=true"},
 		{"5.1.0", 11, "broker", "-XX:-UseBiasedLocking -Drocketmq.client.logUseSlf4j=true", "-XX:+IgnoreUnrecognizedVMOptions"},
-		{"4.9.7", 8, "broker", "-XX:+UseG1GC -verbose:gc -XX:+PrintAdaptiveSizePolicy -XX:-UseBiasedLocking", "-XX:+UseConcMarkSweepGC"},
+		{"4.9.7", 8, "broker", "-XX:+UseG1GC -verbose:gc -XX:+PrintAdaptiveSizePolicy -XX:-UseBiasedLocking",
+			"-XX:+UseConcMarkSweepGC"},
 		{"4.9.7", 21, "broker", "-XX:+UseG1GC", "-XX:-UseBiasedLocking"},
 		{"5.3.3", 8, "namesrv", "-XX:+UseConcMarkSweepGC -XX:MaxMetaspaceSize=320m", "-XX:+UseG1GC -XX:+AlwaysPreTouch"},
 		{"5.3.3", 17, "proxy", "-XX:+UseG1GC -XX:MaxMetaspaceSize=320m", "-XX:+UseConcMarkSweepGC -XX:MaxDirectMemorySize=15g"},
@@ -45,7 +48,8 @@ mkdir "$lib" && touch "$lib/rocketmq-broker-5.3.2.jar"`)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if other := d.For("namesrv"); d.For("broker") != d || other.Version != DefaultVersion || other.Java != d.Java || !strings.Contains(notices, "other nodes run 5.3.3") {
+	if other := d.For("namesrv"); d.For("broker") != d || other.Version != DefaultVersion || other.Java != d.Java ||
+		!strings.Contains(notices, "other nodes run 5.3.3") {
 		t.Errorf("broker %+v, name server %+v, notices %q", d, other, notices)
 	}
 }

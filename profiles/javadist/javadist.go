@@ -79,7 +79,8 @@ func FindVersion(ctx context.Context, version string, notice func(i18n.Message))
 			d.Version, version))
 	}
 	if d.rest != nil {
-		notice(i18n.Sprintf("Maven's repository has only the broker of Apache RocketMQ %s, so other nodes run %s", version, d.rest.Version))
+		notice(i18n.Sprintf("Maven's repository has only the broker of Apache RocketMQ %s, so other nodes run %s", version,
+			d.rest.Version))
 	}
 	return d, nil
 }
@@ -250,7 +251,8 @@ func (d *Distribution) download(ctx context.Context) error {
 		advice = i18n.Sprintf("the repository does not have it: choose another java.version, such as %s", DefaultVersion)
 		err = target.UsageError(err)
 	}
-	return i18n.Errorf("fetching Apache RocketMQ %s by Maven failed (%w); %s, or set ROCKETMQ_HOME\n    %s", d.Version, err, advice, cause)
+	return i18n.Errorf("fetching Apache RocketMQ %s by Maven failed (%w); %s, or set ROCKETMQ_HOME\n    %s", d.Version,
+		err, advice, cause)
 }
 
 // writeLogConfig writes the logback files without which 4.x does not start, and which only binary

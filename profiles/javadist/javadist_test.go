@@ -68,7 +68,8 @@ func TestDistribution(t *testing.T) {
 		t.Errorf("got %+v", p)
 	}
 	notices := ""
-	if p, err := FindVersion(t.Context(), "5.3.3", func(text i18n.Message) { notices += text.Text }); err != nil || p.Version != "5.2.0" || !strings.Contains(notices, "5.2.0, which is run instead of 5.3.3") {
+	if p, err := FindVersion(t.Context(), "5.3.3", func(text i18n.Message) { notices += text.Text }); err != nil ||
+		p.Version != "5.2.0" || !strings.Contains(notices, "5.2.0, which is run instead of 5.3.3") {
 		t.Errorf("another version than requested: %+v, %v, %q", p, err, notices)
 	}
 	// Nodes start elsewhere, where a relative path would lead to nothing.
@@ -145,7 +146,8 @@ func TestFetchFails(t *testing.T) {
 echo 'Could not transfer artifact'; exit 1`)
 	for range 2 {
 		_, err := Find(t.Context())
-		if err == nil || !strings.Contains(err.Error(), "Could not transfer artifact") || !strings.Contains(err.Error(), "check the network") {
+		if err == nil || !strings.Contains(err.Error(), "Could not transfer artifact") ||
+			!strings.Contains(err.Error(), "check the network") {
 			t.Fatalf("got %v", err)
 		}
 	}

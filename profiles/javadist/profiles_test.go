@@ -30,15 +30,19 @@ func TestNoJava(t *testing.T) {
 // Version 4 has fewer parts, and needs files for its logs. It has no controllers.
 func TestVersion4(t *testing.T) {
 	bin, _ := javadist.FakeMachine(t)
-	javadist.WriteScript(t, filepath.Join(bin, "mvn"), `for a in "$@"; do case $a in -DoutputDirectory=*) mkdir -p "${a#*=}";; esac; done
+	javadist.WriteScript(t, filepath.Join(bin, "mvn"),
+		`for a in "$@"; do case $a in -DoutputDirectory=*) mkdir -p "${a#*=}";; esac; done
 ! grep -q controller "$4"`)
-	for profile, want := range map[string]string{"java-single": "", "java-2m-2s-sync": "", "mixed-controller": "has no controllers"} {
+	for profile, want := range map[string]string{
+		"java-single": "", "java-2m-2s-sync": "", "mixed-controller": "has no controllers",
+	} {
 		p, err := profiles.Load(profile)
 		if err != nil {
 			t.Fatal(err)
 		}
 		p.Java.Version = "4.9.8"
-		if err := p.Prepare(t.Context(), func(i18n.Message) {}); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
+		if err := p.Prepare(t.Context(), func(i18n.Message) {}); (err == nil) != (want == "") ||
+			(err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v, want %q", profile, err, want)
 		}
 	}
@@ -55,7 +59,8 @@ func TestVersion4(t *testing.T) {
 
 // goSchema stands for refbroker, which this package does not import.
 var goSchema = javadist.Schema{profiles.RoleBroker: {
-	"brokerClusterName": {}, "brokerName": {}, "flushDiskType": {}, "autoCreateTopicEnable": {}, "allAckInSyncStateSet": {}, "slaveSyncInterval": {},
+	"brokerClusterName": {}, "brokerName": {}, "flushDiskType": {}, "autoCreateTopicEnable": {},
+	"allAckInSyncStateSet": {}, "slaveSyncInterval": {},
 }}
 
 func TestCheckSettingsOfJava(t *testing.T) {
@@ -64,7 +69,8 @@ func TestCheckSettingsOfJava(t *testing.T) {
 		{"java-single", "transferMsgByHeap=false", ""},
 		{"java-single", "brokerClusterName=inherited", ""},
 		{"java-2m-2s-async", "brokerRole=SYNC_MASTER", ""},
-		{"java-single", "flushDiskTyp=SYNC_FLUSH", "here: Apache RocketMQ 5.9.9 has no broker setting flushDiskTyp; did you mean flushDiskType?"},
+		{"java-single", "flushDiskTyp=SYNC_FLUSH",
+			"here: Apache RocketMQ 5.9.9 has no broker setting flushDiskTyp; did you mean flushDiskType?"},
 		{"java-single", "authenticationEnabled=true", "has no broker setting authenticationEnabled"},
 		{"java-single", "hooks=a", "has no broker setting hooks"},
 		{"java-single", "hidden=1", "has no broker setting hidden"},
@@ -85,8 +91,11 @@ func TestCheckSettingsOfJava(t *testing.T) {
 			t.Fatal(err)
 		}
 		key, value, _ := strings.Cut(tt.set, "=")
-		err = p.CheckSettings(t.Context(), profiles.CheckOptions{Go: goSchema, Overrides: []profiles.Overrides{{Source: i18n.Plain("here"), Values: map[string]string{key: value}}}})
-		if (tt.want == "" && err != nil) || (tt.want != "" && (!errors.As(err, new(*profiles.SettingError)) || strings.Count(err.Error(), tt.want) != 1)) {
+		err = p.CheckSettings(t.Context(), profiles.CheckOptions{
+			Go: goSchema, Overrides: []profiles.Overrides{{Source: i18n.Plain("here"), Values: map[string]string{key: value}}},
+		})
+		if (tt.want == "" && err != nil) ||
+			(tt.want != "" && (!errors.As(err, new(*profiles.SettingError)) || strings.Count(err.Error(), tt.want) != 1)) {
 			t.Errorf("%s with %s: %v, want %q once", tt.profile, tt.set, err, tt.want)
 		}
 	}
@@ -111,7 +120,8 @@ func TestCheckSettingsByRole(t *testing.T) {
 	if err := p.CheckSettings(t.Context(), profiles.CheckOptions{}); err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
-	if err := errors.Join(p.Java.SetVersion("5.2.0"), p.CheckSettings(t.Context(), profiles.CheckOptions{})); err == nil || !strings.Contains(err.Error(), "ROCKETMQ_HOME has Apache RocketMQ 5.9.9") {
+	if err := errors.Join(p.Java.SetVersion("5.2.0"), p.CheckSettings(t.Context(), profiles.CheckOptions{})); err == nil ||
+		!strings.Contains(err.Error(), "ROCKETMQ_HOME has Apache RocketMQ 5.9.9") {
 		t.Errorf("a version that would not run: %v", err)
 	}
 }

@@ -52,8 +52,10 @@ func InstallFakeJars(t *testing.T) {
 		"NamesrvConfig":                {super: object, methods: []javaMember{setter("setOrderMessageEnable", "Z")}},
 		"ControllerConfig":             {super: object, methods: []javaMember{setter("setMappedFileSize", "I")}},
 		"UnusedConfig":                 {super: object, methods: []javaMember{setter("setAuthenticationEnabled", "Z")}},
-		"BrokerIdentity":               {super: object, methods: []javaMember{setter("setBrokerClusterName", text), setter("setBrokerName", text), setter("setBrokerId", "J")}},
-		"FlushDiskType":                {super: object, fields: []javaMember{{accEnum, "SYNC_FLUSH", "L;"}, {accEnum, "ASYNC_FLUSH", "L;"}, {0, "$VALUES", "[L;"}}},
+		"BrokerIdentity": {super: object,
+			methods: []javaMember{setter("setBrokerClusterName", text), setter("setBrokerName", text), setter("setBrokerId", "J")}},
+		"FlushDiskType": {super: object,
+			fields: []javaMember{{accEnum, "SYNC_FLUSH", "L;"}, {accEnum, "ASYNC_FLUSH", "L;"}, {0, "$VALUES", "[L;"}}},
 		"BrokerConfig": {
 			super: pkg + "BrokerIdentity", fields: []javaMember{{0, "flushDiskType", "L" + pkg + "FlushDiskType;"}},
 			methods: []javaMember{
@@ -77,7 +79,8 @@ func InstallFakeJars(t *testing.T) {
 	}
 	home := t.TempDir()
 	lib := filepath.Join(home, "lib")
-	if err := errors.Join(w.Close(), os.Mkdir(lib, 0o755), os.WriteFile(filepath.Join(lib, "rocketmq-broker-5.9.9.jar"), jar.Bytes(), 0o644)); err != nil {
+	if err := errors.Join(w.Close(), os.Mkdir(lib, 0o755),
+		os.WriteFile(filepath.Join(lib, "rocketmq-broker-5.9.9.jar"), jar.Bytes(), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("ROCKETMQ_HOME", home)

@@ -199,7 +199,8 @@ func (n NodeSpec) Program() string {
 
 // UsesProxy reports whether the load goes through proxies.
 func (s *Spec) UsesProxy() bool {
-	return (s.System.HasNameServers() && len(s.Endpoints) > 0) || (s.Kind != External && slices.ContainsFunc(s.Nodes, NodeSpec.IsProxy))
+	return (s.System.HasNameServers() && len(s.Endpoints) > 0) ||
+		(s.Kind != External && slices.ContainsFunc(s.Nodes, NodeSpec.IsProxy))
 }
 
 // Groups returns the number of replicas for each broker name.

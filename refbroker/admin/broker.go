@@ -123,6 +123,8 @@ func (c Client) ColdReads(ctx context.Context) (*protocol.ColdReadInfo, error) {
 }
 
 // CheckRocksDB makes a broker compare its consume queue files with their copies in RocksDB.
-func (c Client) CheckRocksDB(ctx context.Context, h *protocol.CheckRocksDBCQWriteProgressRequestHeader) (protocol.CheckRocksDBResult, error) {
+func (c Client) CheckRocksDB(
+	ctx context.Context, h *protocol.CheckRocksDBCQWriteProgressRequestHeader,
+) (protocol.CheckRocksDBResult, error) {
 	return query[protocol.CheckRocksDBResult](ctx, c, protocol.CodeCheckRocksDBCQWriteProgress, h)
 }

@@ -13,7 +13,8 @@ func (c Client) ClusterInfo(ctx context.Context) (protocol.ClusterInfo, error) {
 
 // Route returns the route of a topic. An unknown topic yields RespTopicNotExist.
 func (c Client) Route(ctx context.Context, topic string) (protocol.TopicRouteData, error) {
-	return query[protocol.TopicRouteData](ctx, c, protocol.CodeGetRouteInfoByTopic, &protocol.GetRouteInfoRequestHeader{Topic: topic})
+	return query[protocol.TopicRouteData](ctx, c, protocol.CodeGetRouteInfoByTopic,
+		&protocol.GetRouteInfoRequestHeader{Topic: topic})
 }
 
 // Topics returns all topics that a name server knows, in no particular order.
@@ -76,7 +77,9 @@ func (c Client) ControllerMetadata(ctx context.Context) (protocol.GetMetaDataRes
 }
 
 // ReplicaInfo returns the master and the SyncStateSet of a broker name.
-func (c Client) ReplicaInfo(ctx context.Context, broker string) (master protocol.GetReplicaInfoResponseHeader, set protocol.SyncStateSet, err error) {
+func (c Client) ReplicaInfo(
+	ctx context.Context, broker string,
+) (master protocol.GetReplicaInfoResponseHeader, set protocol.SyncStateSet, err error) {
 	resp, err := c.queryHeader(ctx, protocol.CodeControllerGetReplicaInfo,
 		&protocol.GetReplicaInfoRequestHeader{BrokerName: broker}, &master)
 	if err == nil && len(resp.Body) > 0 {

@@ -57,12 +57,16 @@ func (c Client) ConsumerConnections(ctx context.Context, group string) (protocol
 }
 
 // ConsumerRunningInfo makes a broker request the state of one member from that member.
-func (c Client) ConsumerRunningInfo(ctx context.Context, h *protocol.GetConsumerRunningInfoRequestHeader) (protocol.ConsumerRunningInfo, error) {
+func (c Client) ConsumerRunningInfo(
+	ctx context.Context, h *protocol.GetConsumerRunningInfoRequestHeader,
+) (protocol.ConsumerRunningInfo, error) {
 	return query[protocol.ConsumerRunningInfo](ctx, c, protocol.CodeGetConsumerRunningInfo, h)
 }
 
 // ConsumeDirectly makes one member consume a message now.
-func (c Client) ConsumeDirectly(ctx context.Context, h *protocol.ConsumeMessageDirectlyResultRequestHeader) (protocol.ConsumeDirectlyResult, error) {
+func (c Client) ConsumeDirectly(
+	ctx context.Context, h *protocol.ConsumeMessageDirectlyResultRequestHeader,
+) (protocol.ConsumeDirectlyResult, error) {
 	return query[protocol.ConsumeDirectlyResult](ctx, c, protocol.CodeConsumeMessageDirectly, h)
 }
 

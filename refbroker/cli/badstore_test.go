@@ -123,17 +123,21 @@ var rejectedStores = []struct {
 		b.write(firstLog, "short")
 		b.removeCheckpoint()
 	},
-		"ROOT/" + firstLog + " has 5 bytes, but mappedFileSizeCommitLog is 16384; set mappedFileSizeCommitLog to the size that the files were created with, extend the file with truncate -s if it has lost its end, or move it away if it does not belong to this store"},
+		"ROOT/" + firstLog + " has 5 bytes, but mappedFileSizeCommitLog is 16384; set mappedFileSizeCommitLog to the size " +
+			"that the files were created with, extend the file with truncate -s if it has lost its end, or move it away if it " +
+			"does not belong to this store"},
 	{"another mappedFileSizeCommitLog", func(b *badStore) { b.conf += "mappedFileSizeCommitLog=32768\n" },
 		"ROOT/" + firstLog + " has 16384 bytes, but mappedFileSizeCommitLog is 32768; set mappedFileSizeCommitLog to the size"},
 	{"another mappedFileSizeConsumeQueue", func(b *badStore) { b.conf += "mappedFileSizeConsumeQueue=2000\n" },
 		"ROOT/" + firstQueue + " has 1000 bytes, but mappedFileSizeConsumeQueue is 2000; set mappedFileSizeConsumeQueue to the size"},
 	{"another maxIndexNum", func(b *badStore) { b.conf += "maxIndexNum=500\n" },
-		"bytes, but maxHashSlotNum=100 and maxIndexNum=500 require 10440; set them to the values the index was created with, or delete the index directory to rebuild it from the commit log"},
+		"bytes, but maxHashSlotNum=100 and maxIndexNum=500 require 10440; set them to the values the index was created " +
+			"with, or delete the index directory to rebuild it from the commit log"},
 	{"foreign file in the log", func(b *badStore) { b.write("commitlog/notes.txt", "x") },
 		"ROOT/commitlog/notes.txt does not belong here: files in this directory are named by their 20-digit offset; move it away"},
 	{"foreign file in a queue", func(b *badStore) { b.write("consumequeue/Orders/1/.swp", strings.Repeat("x", 1000)) },
-		"ROOT/consumequeue/Orders/1/.swp does not belong here: files in this directory are named by their 20-digit offset; move it away"},
+		"ROOT/consumequeue/Orders/1/.swp does not belong here: files in this directory are named by their 20-digit offset; " +
+			"move it away"},
 	{"short queue file without a checkpoint", func(b *badStore) {
 		b.write(firstQueue, "x")
 		b.removeCheckpoint()
@@ -143,11 +147,13 @@ var rejectedStores = []struct {
 		b.remove(secondLog)
 		b.removeCheckpoint()
 	},
-		"ROOT/" + secondLog + " is missing between 00000000000000000000 and 00000000000000032768; restore it from a backup, or move away the files on one side of the gap"},
+		"ROOT/" + secondLog + " is missing between 00000000000000000000 and 00000000000000032768; restore it from a backup, " +
+			"or move away the files on one side of the gap"},
 	{"queue file missing without a checkpoint", func(b *badStore) {
 		b.removeCheckpoint()
 		b.write("consumequeue/Orders/0/00000000000000009000", strings.Repeat("\x00", 1000))
-	}, "ROOT/consumequeue/Orders/0/00000000000000009000 does not follow the previous file; move it away, or delete the directory ROOT/consumequeue to rebuild it from the commit log"},
+	}, "ROOT/consumequeue/Orders/0/00000000000000009000 does not follow the previous file; move it away, or delete the " +
+		"directory ROOT/consumequeue to rebuild it from the commit log"},
 	{"unreadable topics.json without .bak", func(b *badStore) {
 		b.write("config/topics.json", "{\"topicConfigTable\":")
 		b.remove("config/topics.json.bak")
@@ -196,8 +202,10 @@ var rejectedStores = []struct {
 			b.t.Fatal(err)
 		}
 		b.conf += "storePathCommitLog=" + b.path("commitlog") + "," + b.path("more") + "\n"
-	}, "ROOT/more/00000000000000000000 is a duplicate of ROOT/" + firstLog + "; move away the one that does not belong to this store"},
-	{"nonsense in deleteWhen", func(b *badStore) { b.conf += "deleteWhen=4am\n" }, `deleteWhen has "4am", want hours from 00 to 23 separated by semicolons`},
+	}, "ROOT/more/00000000000000000000 is a duplicate of ROOT/" + firstLog +
+		"; move away the one that does not belong to this store"},
+	{"nonsense in deleteWhen", func(b *badStore) { b.conf += "deleteWhen=4am\n" },
+		`deleteWhen has "4am", want hours from 00 to 23 separated by semicolons`},
 }
 
 func TestBadStoreIsRejected(t *testing.T) {
@@ -228,7 +236,8 @@ func TestStoreWithoutPermission(t *testing.T) {
 	}
 	t.Cleanup(func() { os.Chmod(b.root, 0o755) })
 	code, text := b.run(as)
-	b.wantOutput(code, 2, text, "permission denied", "ROOT", "run as a user with permission, or set another path or port in the file given with -c")
+	b.wantOutput(code, 2, text, "permission denied", "ROOT",
+		"run as a user with permission, or set another path or port in the file given with -c")
 }
 
 // TestDamagedStoreStarts: the broker repairs what it can, logs that, and serves the rest.
@@ -242,16 +251,25 @@ func TestDamagedStoreStarts(t *testing.T) {
 		want []string
 	}{
 		{"flipped bit in the last log file", func(b *badStore) { b.flip(lastLog(b), 300) },
-			[]string{"WAS GIVEN UP", "file=ROOT/commitlog/", "kept=ROOT/cut/", "MESSAGES ARE LOST", "topic=Orders queue=0 firstOffset=72 lastOffset=72"}},
+			[]string{
+				"WAS GIVEN UP", "file=ROOT/commitlog/", "kept=ROOT/cut/", "MESSAGES ARE LOST",
+				"topic=Orders queue=0 firstOffset=72 lastOffset=72",
+			}},
 		{"short log file", func(b *badStore) { b.write(firstLog, "short") },
-			[]string{"WAS GIVEN UP", "file=ROOT/" + firstLog, "queue=0 firstOffset=0 lastOffset=35", "queue=1 firstOffset=0 lastOffset=35"}},
+			[]string{
+				"WAS GIVEN UP", "file=ROOT/" + firstLog, "queue=0 firstOffset=0 lastOffset=35", "queue=1 firstOffset=0 lastOffset=35",
+			}},
 		{"log file missing in the middle", func(b *badStore) { b.remove(secondLog) },
-			[]string{"WAS GIVEN UP", "file=ROOT/" + secondLog, "queue=0 firstOffset=36 lastOffset=71", "queue=1 firstOffset=36 lastOffset=70"}},
-		{"short queue file", func(b *badStore) { b.write(firstQueue, "x") }, []string{"consume queue is damaged", "file=ROOT/" + firstQueue}},
+			[]string{
+				"WAS GIVEN UP", "file=ROOT/" + secondLog, "queue=0 firstOffset=36 lastOffset=71", "queue=1 firstOffset=36 lastOffset=70",
+			}},
+		{"short queue file", func(b *badStore) { b.write(firstQueue, "x") },
+			[]string{"consume queue is damaged", "file=ROOT/" + firstQueue}},
 		{"flipped bit in a queue", func(b *badStore) { b.flip(firstQueue, 104) },
 			[]string{"consume queue is damaged", "file=ROOT/" + firstQueue, "rebuilding its later units"}},
 		{"no index", func(b *badStore) { b.remove("index") }, []string{"rebuilding it from the whole commit log", "dir=ROOT/index"}},
-		{"no log", func(b *badStore) { b.remove("commitlog") }, []string{"THE COMMIT LOG IS GONE", "set storePathCommitLog", "kept=ROOT/cut/"}},
+		{"no log", func(b *badStore) { b.remove("commitlog") },
+			[]string{"THE COMMIT LOG IS GONE", "set storePathCommitLog", "kept=ROOT/cut/"}},
 		{"unreadable topics.json with .bak", func(b *badStore) {
 			b.write("config/topics.json", "{")
 			b.write("config/topics.json.bak", "{}")
@@ -404,5 +422,6 @@ func TestLockedStoreIsRejected(t *testing.T) {
 	}
 	defer s.Close()
 	code, text := b.run(nil)
-	b.wantOutput(code, 2, text, "Lock failed,MQ already started: ROOT", "stop the other broker or set storePathRootDir in the file given with -c")
+	b.wantOutput(code, 2, text, "Lock failed,MQ already started: ROOT",
+		"stop the other broker or set storePathRootDir in the file given with -c")
 }

@@ -122,7 +122,8 @@ func brokerStartError(err error, where string) error {
 		return usagef("%w", err)
 	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR), errors.Is(err, syscall.EEXIST),
 		errors.Is(err, syscall.EROFS), errors.Is(err, fs.ErrNotExist):
-		return usagef("the store directory cannot be created: %w; remove what is in the way, or set storePathRootDir in the file given with -c", err)
+		return usagef(
+			"the store directory cannot be created: %w; remove what is in the way, or set storePathRootDir in the file given with -c", err)
 	}
 	return startError(err, "listenPort")
 }

@@ -202,7 +202,8 @@ func (f *nodeFlags) load(log *slog.Logger, targets ...any) (*conf.Properties, er
 		return nil, usagef("configuration file %s cannot be read: %w; check the path given with -c", f.configFile, err)
 	}
 	for _, e := range p.CutComments() {
-		log.Warn("ignoring a comment after a value; Java would read it as part of the value", "file", p.Name, "line", e.Line, "key", e.Key)
+		log.Warn("ignoring a comment after a value; Java would read it as part of the value", "file", p.Name, "line", e.Line,
+			"key", e.Key)
 	}
 	if err := loadTLS(log, p, targets...); err != nil {
 		return nil, err
@@ -220,7 +221,8 @@ func startError(err error, portKey string) error {
 		return usagef("the port is in use: %w; stop the other process or set %s in the file given with -c", err, portKey)
 	}
 	if errors.Is(err, syscall.EACCES) || errors.Is(err, fs.ErrPermission) {
-		return usagef("permission denied: %w; run as a user with permission, or set another path or port in the file given with -c", err)
+		return usagef("permission denied: %w; run as a user with permission, or set another path or port in the file given with -c",
+			err)
 	}
 	return err
 }

@@ -113,13 +113,15 @@ func write(t *testing.T, name string, lines ...string) string {
 }
 
 func namesrvConf(t *testing.T, more ...string) string {
-	return write(t, "namesrv.conf", append([]string{"listenPort=0", "bindAddress=127.0.0.1", "kvConfigPath=" + filepath.Join(t.TempDir(), "kv.json")}, more...)...)
+	return write(t, "namesrv.conf",
+		append([]string{"listenPort=0", "bindAddress=127.0.0.1", "kvConfigPath=" + filepath.Join(t.TempDir(), "kv.json")}, more...)...)
 }
 
 // brokerConf is Java's conf/2m-noslave/broker-a.properties, with settings that keep tests apart.
 func brokerConf(t *testing.T, more ...string) string {
 	return write(t, "broker-a.properties", append([]string{
-		"brokerClusterName=DefaultCluster", "brokerName=broker-a", "brokerId=0", "deleteWhen=04", "fileReservedTime=48", "useEpollNativeSelector=false",
+		"brokerClusterName=DefaultCluster", "brokerName=broker-a", "brokerId=0", "deleteWhen=04", "fileReservedTime=48",
+		"useEpollNativeSelector=false",
 		"brokerRole=ASYNC_MASTER", "flushDiskType=ASYNC_FLUSH",
 		"listenPort=0", "bindAddress=127.0.0.1", "brokerIP1=127.0.0.1", "brokerIP2=127.0.0.1",
 		"storePathRootDir=" + t.TempDir(), "mappedFileSizeCommitLog=1048576", "maxHashSlotNum=100", "maxIndexNum=400",
@@ -133,7 +135,8 @@ func TestNodes(t *testing.T) {
 		t.Errorf("name server says %q", ns.ready)
 	}
 	b := startNode(t, "broker", "-n", ns.addr(), "-c", brokerConf(t, "namesrvAddr=127.0.0.1:1"))
-	want := `^The broker\[broker-a, 127\.0\.0\.1:\d+\] boot success\. serializeType=JSON and name server is ` + regexp.QuoteMeta(ns.addr()) + `$`
+	want := `^The broker\[broker-a, 127\.0\.0\.1:\d+\] boot success\. serializeType=JSON and name server is ` +
+		regexp.QuoteMeta(ns.addr()) + `$`
 	if !regexp.MustCompile(want).MatchString(b.ready) {
 		t.Errorf("broker says %q", b.ready)
 	}
@@ -190,21 +193,33 @@ func TestNodeStartErrors(t *testing.T) {
 		{"missing file", []string{"broker", "-c", "/none/b.conf"}, []string{"/none/b.conf does not exist", "-c"}},
 		{"a directory for a file", []string{"namesrv", "-c", unreadable}, []string{unreadable, "cannot be read"}},
 		{"damaged file", []string{"namesrv", "-c", write(t, "n.conf", "a=1", `b=\u1`)}, []string{"n.conf:2", `\u`}},
-		{"busy port, name server", []string{"namesrv", "-c", namesrvConf(t, port)}, []string{busy.Addr().String(), "in use", "set listenPort"}},
-		{"busy port, broker", []string{"broker", "-c", brokerConf(t, port)}, []string{busy.Addr().String(), "in use", "set listenPort"}},
+		{"busy port, name server", []string{"namesrv", "-c", namesrvConf(t, port)},
+			[]string{busy.Addr().String(), "in use", "set listenPort"}},
+		{"busy port, broker", []string{"broker", "-c", brokerConf(t, port)},
+			[]string{busy.Addr().String(), "in use", "set listenPort"}},
 		{"port out of range", []string{"namesrv", "-c", namesrvConf(t, "listenPort=99999")}, []string{"99999", "65535"}},
 		{"locked store", []string{"broker", "-c", brokerConf(t, store)}, []string{"store is in use", "set storePathRootDir"}},
 		{"bad name server", []string{"broker", "-n", "nowhere", "-c", brokerConf(t)}, []string{"nowhere", "host:port"}},
-		{"slave without a number", []string{"broker", "-c", brokerConf(t, "brokerRole=SLAVE")}, []string{"brokerId is 0", "greater than 0", "broker-a.properties"}},
+		{"slave without a number", []string{"broker", "-c", brokerConf(t, "brokerRole=SLAVE")},
+			[]string{"brokerId is 0", "greater than 0", "broker-a.properties"}},
 		{"identity of another", []string{"broker", "-c", brokerConf(t, "enableControllerMode=true", "controllerAddr=127.0.0.1:1",
-			"storePathBrokerIdentity="+write(t, "brokerIdentity", "DefaultCluster#broker-x#1"))}, []string{"is of broker broker-x", "correct brokerName"}},
-		{"a role that is none", []string{"broker", "-c", brokerConf(t, "brokerRole=SYNC_MASTR")}, []string{`brokerRole is "SYNC_MASTR"`, "SYNC_MASTER", "broker-a.properties"}},
-		{"flush type", []string{"broker", "-c", brokerConf(t, "flushDiskType=BANANA")}, []string{`flushDiskType is "BANANA"`, "fix it in", "broker-a.properties"}},
-		{"store below a file", []string{"broker", "-c", brokerConf(t, "storePathRootDir="+file+"/store")}, []string{file, "set storePathRootDir"}},
+			"storePathBrokerIdentity="+write(t, "brokerIdentity", "DefaultCluster#broker-x#1"))}, []string{
+			"is of broker broker-x", "correct brokerName",
+		}},
+		{"a role that is none", []string{"broker", "-c", brokerConf(t, "brokerRole=SYNC_MASTR")},
+			[]string{`brokerRole is "SYNC_MASTR"`, "SYNC_MASTER", "broker-a.properties"}},
+		{"flush type", []string{"broker", "-c", brokerConf(t, "flushDiskType=BANANA")},
+			[]string{`flushDiskType is "BANANA"`, "fix it in", "broker-a.properties"}},
+		{"store below a file", []string{"broker", "-c", brokerConf(t, "storePathRootDir="+file+"/store")},
+			[]string{file, "set storePathRootDir"}},
 		{"proxy without brokers", []string{"proxy", "-n", ";"}, []string{"no name server", "-n"}},
 		{"proxy without its file", []string{"proxy", "-pc", "/none/p.json"}, []string{"/none/p.json does not exist", "-pc"}},
-		{"proxy of no mode", []string{"proxy", "-n", "127.0.0.1:1", "-pm", "both"}, []string{`proxyMode is "both"`, "cluster or local"}},
-		{"busy port, proxy", []string{"proxy", "-n", "127.0.0.1:1", "-pc", write(t, "p.json", strings.Replace(`{"bindAddress": "127.0.0.1", "`+port+`}`, "listenPort=", `grpcServerPort": `, 1))},
+		{"proxy of no mode", []string{"proxy", "-n", "127.0.0.1:1", "-pm", "both"},
+			[]string{`proxyMode is "both"`, "cluster or local"}},
+		{"busy port, proxy", []string{
+			"proxy", "-n", "127.0.0.1:1", "-pc", write(t, "p.json",
+				strings.Replace(`{"bindAddress": "127.0.0.1", "`+port+`}`, "listenPort=", `grpcServerPort": `, 1)),
+		},
 			[]string{busy.Addr().String(), "in use", "set grpcServerPort", "-pc"}},
 		{"log level", []string{"namesrv", "--log", "loud"}, []string{"loud", "debug"}},
 	} {
@@ -239,7 +254,8 @@ func TestWrongFrameLimit(t *testing.T) {
 	for _, role := range []string{"namesrv", "broker", "controller"} {
 		var stdout, stderr bytes.Buffer
 		code := Run(t.Context(), []string{role, "-p"}, &stdout, &stderr)
-		if said := stderr.String(); code != 2 || strings.Count(said, "\n") != 1 || !strings.Contains(said, "frameMaxLength=32m in JAVA_OPT") {
+		if said := stderr.String(); code != 2 || strings.Count(said, "\n") != 1 ||
+			!strings.Contains(said, "frameMaxLength=32m in JAVA_OPT") {
 			t.Errorf("%s: exit code %d, %s", role, code, said)
 		}
 	}
@@ -260,7 +276,9 @@ func TestPrintSettings(t *testing.T) {
 	file := brokerConf(t, "brokerName = broker-z ", "listenPort=30000")
 	all := run("broker", "-c", file, "-n", "10.0.0.1:9876", "-p")
 	some := run("broker", "-c", file, "-n", "10.0.0.1:9876", "-m")
-	for _, want := range []string{"brokerName=broker-z", "listenPort=30000", "namesrvAddr=10.0.0.1:9876", "flushDiskType=ASYNC_FLUSH"} {
+	for _, want := range []string{
+		"brokerName=broker-z", "listenPort=30000", "namesrvAddr=10.0.0.1:9876", "flushDiskType=ASYNC_FLUSH",
+	} {
 		if !slices.Contains(all, want) || !slices.Contains(some, want) {
 			t.Errorf("%s is not among\n%s\nand\n%s", want, all, some)
 		}
@@ -276,7 +294,8 @@ func TestPrintSettings(t *testing.T) {
 		t.Errorf("-p shows passwords: %s", all)
 	}
 	conf := namesrvConf(t)
-	if lines := run("namesrv", "-c", conf, "-p"); lines[0] != "load config properties file OK, "+conf || !slices.Contains(lines, "configStorePath="+conf) {
+	if lines := run("namesrv", "-c", conf, "-p"); lines[0] != "load config properties file OK, "+conf ||
+		!slices.Contains(lines, "configStorePath="+conf) {
 		t.Errorf("name server's -p: %s", lines)
 	}
 }
@@ -286,13 +305,16 @@ func TestSharedTLSSettings(t *testing.T) {
 	t.Parallel()
 	own := &conf.Properties{}
 	own.Set("tls.config.file", write(t, "tls.properties", "tls.test.mode.enable=false   ", "tls.server.need.client.auth=REQUIRE",
-		"tls.server.keyPath=k", "tls.server.keyPassword=123456", "tls.server.certPath=c", "tls.server.authClient=false", "tls.server.trustCertPath=t",
-		"tls.client.keyPath=k", "tls.client.keyPassword=123456", "tls.client.certPath=c", "tls.client.authServer=false", "tls.client.trustCertPath=t",
+		"tls.server.keyPath=k", "tls.server.keyPassword=123456", "tls.server.certPath=c", "tls.server.authClient=false",
+		"tls.server.trustCertPath=t",
+		"tls.client.keyPath=k", "tls.client.keyPassword=123456", "tls.client.certPath=c", "tls.client.authServer=false",
+		"tls.client.trustCertPath=t",
 		"tls.server.mode=forced"))
 	got := remoting.DefaultTLSSettings()
 	said := &log{}
 	err := loadTLS(slog.New(slog.NewTextHandler(said, nil)), own, &got)
-	if err != nil || got.SelfSigned || got.ClientAuth != "require" || got.KeyPassword != "123456" || got.ClientKeyPassword != "123456" {
+	if err != nil || got.SelfSigned || got.ClientAuth != "require" || got.KeyPassword != "123456" ||
+		got.ClientKeyPassword != "123456" {
 		t.Errorf("%v, %+v", err, got)
 	}
 	if text := said.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "tls.server.mode") {
@@ -336,7 +358,8 @@ func TestStopWhileRecovering(t *testing.T) {
 		{"container", "-c", write(t, "container.conf", "listenPort=0", "bindAddress=127.0.0.1"), "-b", conf},
 	} {
 		var stdout, stderr bytes.Buffer
-		if code := Run(over, args, &stdout, &stderr); code != 0 || strings.Contains(stdout.String(), "The broker[") || strings.Contains(stdout.String(), "Broker [") {
+		if code := Run(over, args, &stdout, &stderr); code != 0 || strings.Contains(stdout.String(), "The broker[") ||
+			strings.Contains(stdout.String(), "Broker [") {
 			t.Errorf("%s: exit code %d, %s%s", args[0], code, &stdout, &stderr)
 		}
 	}

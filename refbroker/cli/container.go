@@ -138,13 +138,22 @@ type brokerIdentity struct {
 func (i brokerIdentity) String() string { return fmt.Sprintf("%s:%s:%d", i.cluster, i.name, i.id) }
 
 // startContainer starts a container without brokers. When ctx ends, store recovery is interrupted.
-func startContainer(ctx context.Context, cfg containerConfig, file *conf.Properties, path string, log *slog.Logger) (*container, error) {
+func startContainer(
+	ctx context.Context, cfg containerConfig, file *conf.Properties, path string, log *slog.Logger,
+) (*container, error) {
 	options := remoting.ServerOptions{Log: log, Idle: remoting.IdleSeconds(cfg.MaxIdle), Budget: cfg.Memory.New()}
 	gate, err := auth.NewNodeGate(cfg.Nodes, log)
 	if err := errors.Join(err, cfg.TLSSettings.ApplyTo(&options), cfg.Memory.Check()); err != nil {
 		return nil, usagef("%w", err)
 	}
-	c := &container{ctx: ctx, live: conf.NewLive(&cfg, file), path: path, log: log, started: time.Now(), brokers: map[brokerIdentity]*broker.Broker{}}
+	c := &container{
+		ctx:     ctx,
+		live:    conf.NewLive(&cfg, file),
+		path:    path,
+		log:     log,
+		started: time.Now(),
+		brokers: map[brokerIdentity]*broker.Broker{},
+	}
 	c.live.Dynamic = []string{"namesrvAddr"} // for the brokers that are added later
 	c.server = remoting.NewServer(options)
 	c.server.Guard(func(r *remoting.Request) error {
@@ -262,7 +271,10 @@ func (c *container) removeBroker(r *remoting.Request, h *protocol.RemoveBrokerRe
 
 func (c *container) showConfig(r *remoting.Request) {
 	version := protocol.Marshal(&protocol.DataVersion{Timestamp: c.started.UnixMilli()})
-	r.Reply(&protocol.Command{Header: &protocol.GetBrokerConfigResponseHeader{Version: string(version)}, Body: []byte(c.live.Lines())})
+	r.Reply(&protocol.Command{
+		Header: &protocol.GetBrokerConfigResponseHeader{Version: string(version)},
+		Body:   []byte(c.live.Lines()),
+	})
 }
 
 func (c *container) updateConfig(r *remoting.Request) {

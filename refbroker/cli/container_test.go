@@ -17,7 +17,8 @@ func TestContainer(t *testing.T) {
 	t.Parallel()
 	ns := startNode(t, "namesrv", "-c", namesrvConf(t))
 	c := startNodeUntil(t, "Broker [broker-a-0] boot success.", "container", "-n", ns.addr(),
-		"-c", write(t, "container.conf", "listenPort=0", "bindAddress=127.0.0.1", "brokerConfigPaths="+brokerConf(t, "haListenPort=10912")))
+		"-c", write(t, "container.conf", "listenPort=0", "bindAddress=127.0.0.1",
+			"brokerConfigPaths="+brokerConf(t, "haListenPort=10912")))
 	at := regexp.MustCompile(`container started" address=(\S+)`).FindStringSubmatch(c.stderr.String())
 	if at == nil {
 		t.Fatalf("where does it listen? %s", c.stderr)
@@ -41,14 +42,18 @@ func TestContainer(t *testing.T) {
 	if no := invoke(at[1], protocol.CodeAddBroker, protocol.RespSystemError, second); !strings.Contains(no, "already been added") {
 		t.Errorf("added twice: %s", no)
 	}
-	if no := invoke(at[1], protocol.CodeAddBroker, protocol.RespSystemError, protocol.Field{Key: "configPath", Value: "/none/b.conf"}); !strings.Contains(no, "/none/b.conf does not exist") {
+	if no := invoke(at[1], protocol.CodeAddBroker, protocol.RespSystemError,
+		protocol.Field{Key: "configPath", Value: "/none/b.conf"}); !strings.Contains(no, "/none/b.conf does not exist") {
 		t.Errorf("a file that is missing: %s", no)
 	}
-	if lines := invoke(at[1], protocol.CodeGetBrokerConfig, protocol.RespSuccess); !strings.Contains(lines, "namesrvAddr="+ns.addr()) {
+	if lines := invoke(at[1], protocol.CodeGetBrokerConfig, protocol.RespSuccess); !strings.Contains(lines,
+		"namesrvAddr="+ns.addr()) {
 		t.Errorf("settings: %s", lines)
 	}
 
-	first := protocol.Fields{{Key: "brokerClusterName", Value: "DefaultCluster"}, {Key: "brokerName", Value: "broker-a"}, {Key: "brokerId", Value: "0"}}
+	first := protocol.Fields{
+		{Key: "brokerClusterName", Value: "DefaultCluster"}, {Key: "brokerName", Value: "broker-a"}, {Key: "brokerId", Value: "0"},
+	}
 	invoke(at[1], protocol.CodeRemoveBroker, protocol.RespSuccess, first...)
 	invoke(at[1], protocol.CodeRemoveBroker, protocol.RespBrokerNotExist, first...)
 	// The name server applies an unregistration after it has responded.
@@ -105,7 +110,8 @@ func TestContainerStartErrors(t *testing.T) {
 		"already been added": same + ":" + same,
 	} {
 		var out, errs log
-		if code := Run(context.Background(), []string{"container", "-c", own, "-b", files}, &out, &errs); code != 2 || !strings.Contains(errs.String(), name) {
+		if code := Run(context.Background(), []string{"container", "-c", own, "-b", files}, &out, &errs); code != 2 ||
+			!strings.Contains(errs.String(), name) {
 			t.Errorf("%s: exit code %d, %s", name, code, errs.String())
 		}
 	}
@@ -121,7 +127,9 @@ func TestContainerNeedsCredentials(t *testing.T) {
 	for _, sender := range []*protocol.Credentials{nil, node} {
 		client := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute, Credentials: sender})
 		defer client.Close()
-		for _, code := range []protocol.RequestCode{protocol.CodeAddBroker, protocol.CodeRemoveBroker, protocol.CodeUpdateBrokerConfig, protocol.CodeGetBrokerConfig} {
+		for _, code := range []protocol.RequestCode{
+			protocol.CodeAddBroker, protocol.CodeRemoveBroker, protocol.CodeUpdateBrokerConfig, protocol.CodeGetBrokerConfig,
+		} {
 			resp, err := client.Invoke(t.Context(), addr, &protocol.Command{Code: code})
 			if err != nil {
 				t.Fatal(err)

@@ -45,7 +45,8 @@ func awaitLeader(t *testing.T, addr string) {
 			t.Fatalf("%+v, %v", m, err)
 		}
 	}
-	if want := (protocol.GetMetaDataResponseHeader{Group: "group1", LeaderID: "n0", LeaderAddress: addr, IsLeader: true, Peers: "n0:" + addr + ";"}); m != want {
+	if want := (protocol.GetMetaDataResponseHeader{Group: "group1", LeaderID: "n0", LeaderAddress: addr, IsLeader: true,
+		Peers: "n0:" + addr + ";"}); m != want {
 		t.Errorf("%+v, want %+v", m, want)
 	}
 }
@@ -89,14 +90,16 @@ func TestControllerStartErrors(t *testing.T) {
 	}{
 		{"no id", []string{"controllerDLegerSelfId="}, []string{"controllerDLegerSelfId", "such as"}},
 		{"an id that is not listed", []string{"controllerDLegerSelfId=n4"}, []string{`"n4"`, "controllerDLegerPeers lacks"}},
-		{"busy port", []string{fmt.Sprintf("controllerDLegerPeers=n0-%s", busy.Addr())}, []string{busy.Addr().String(), "in use", "controllerDLegerPeers"}},
+		{"busy port", []string{fmt.Sprintf("controllerDLegerPeers=n0-%s", busy.Addr())},
+			[]string{busy.Addr().String(), "in use", "controllerDLegerPeers"}},
 		{"a file for a directory", []string{"controllerStorePath=" + file}, []string{file, "controllerStorePath"}},
 		{"a directory below a file", []string{"controllerStorePath=" + file + "/x"}, []string{file, "controllerStorePath"}},
 	} {
 		for _, role := range []string{"controller", "namesrv"} {
 			t.Run(tc.name+", "+role, func(t *testing.T) {
 				t.Parallel()
-				settings, _ := controllerSettings(t, append([]string{"bindAddress=127.0.0.1", "controllerDLegerPeers=n0-127.0.0.1:0"}, tc.settings...)...)
+				settings, _ := controllerSettings(t,
+					append([]string{"bindAddress=127.0.0.1", "controllerDLegerPeers=n0-127.0.0.1:0"}, tc.settings...)...)
 				conf := write(t, "c.conf", settings...)
 				if role == "namesrv" {
 					conf = namesrvConf(t, append(settings, "enableControllerInNamesrv=true")...)

@@ -50,13 +50,17 @@ Each flag can be given as an environment variable: --max-delay as REFBROKER_MAX_
 		RunE:    f.withLog(f.withPprof(f.runDev)),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.host, "host", "127.0.0.1", "listen on this `IP` address; 0.0.0.0 admits other machines, without authentication")
+	flags.StringVar(&f.host, "host", "127.0.0.1",
+		"listen on this `IP` address; 0.0.0.0 admits other machines, without authentication")
 	flags.BoolVar(&f.freePorts, "free-ports", false, "listen on free ports instead of the usual ones")
-	flags.StringVar(&f.advertise, "advertise", "", "the `HOST[:PORT]` at which remoting clients reach the broker, if a port mapping is between them")
-	flags.StringVar(&f.store, "store", "", "keep topics, offsets and messages in `DIR` (default: a temporary directory, removed at the end)")
+	flags.StringVar(&f.advertise, "advertise", "",
+		"the `HOST[:PORT]` at which remoting clients reach the broker, if a port mapping is between them")
+	flags.StringVar(&f.store, "store", "",
+		"keep topics, offsets and messages in `DIR` (default: a temporary directory, removed at the end)")
 	flags.StringSliceVar(&f.topics, "topics", nil, "topics to create, `NAME[:TYPE],...`; TYPE is "+strings.Join(messageTypes, ", "))
 	flags.StringSliceVar(&f.groups, "groups", nil, "consumer groups to create, `NAME[:FIFO][:RETRIES],...`")
-	flags.DurationVar(&f.maxDelay, "max-delay", 0, "shorten delay levels and retry intervals to at most this many `SECONDS`, such as 1s")
+	flags.DurationVar(&f.maxDelay, "max-delay", 0,
+		"shorten delay levels and retry intervals to at most this many `SECONDS`, such as 1s")
 	flags.StringVar(&f.level, "log", "warn", "log `LEVEL`: debug, info, warn or error")
 	f.registerPprof(cmd)
 	return cmd
@@ -190,7 +194,9 @@ func parseGroups(items []string) (groups []protocol.SubscriptionGroupConfig, _ e
 // declaredQueues is the number of queues of a declared topic: the default of mqadmin updateTopic.
 const declaredQueues = 8
 
-func declare(ctx context.Context, cluster *refbroker.Cluster, topics []topicDeclaration, groups []protocol.SubscriptionGroupConfig) error {
+func declare(
+	ctx context.Context, cluster *refbroker.Cluster, topics []topicDeclaration, groups []protocol.SubscriptionGroupConfig,
+) error {
 	for _, topic := range topics {
 		if err := cluster.CreateTopic(ctx, topic.name, declaredQueues, "message.type="+topic.messageType); err != nil {
 			return fmt.Errorf("--topics: %w", err)

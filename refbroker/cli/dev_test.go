@@ -78,7 +78,8 @@ func TestDevFlagsAndEnvironment(t *testing.T) {
 			t.Errorf("group %s: %+v, %v", name, g, err)
 		}
 	}
-	if route, err := admin.At(client, banner["name server"]).Route(t.Context(), "new"); err != nil || route.BrokerDatas[0].BrokerAddrs[0] != "192.0.2.1:1234" {
+	if route, err := admin.At(client, banner["name server"]).Route(t.Context(), "new"); err != nil ||
+		route.BrokerDatas[0].BrokerAddrs[0] != "192.0.2.1:1234" {
 		t.Errorf("route: %+v, %v", route, err)
 	}
 	if code, out := runToEnd(t, "ready", "--url", banner["readiness"]); code != exitOK || out != "ready\n" {
@@ -88,7 +89,8 @@ func TestDevFlagsAndEnvironment(t *testing.T) {
 		t.Errorf("a second process on the store: %d, %s", code, out)
 	}
 	t.Setenv("REFBROKER_MAX_DELAY", "soon")
-	if code, out := runToEnd(t, "dev"); code != exitUsage || out != "refbroker: REFBROKER_MAX_DELAY=soon: want a duration such as 1s\n" {
+	if code, out := runToEnd(t, "dev"); code != exitUsage ||
+		out != "refbroker: REFBROKER_MAX_DELAY=soon: want a duration such as 1s\n" {
 		t.Errorf("an invalid variable: %d, %s", code, out)
 	}
 }
@@ -110,7 +112,8 @@ func TestDevRejectsFlags(t *testing.T) {
 		"--advertise=a:b":             "want host or host:port",
 		"--store=" + os.DevNull + "/": "name another directory with --store",
 	} {
-		if code, out := runToEnd(t, "dev", "--free-ports", flag); code != exitUsage || !strings.Contains(out, want) || strings.Count(out, "\n") != 1 {
+		if code, out := runToEnd(t, "dev", "--free-ports", flag); code != exitUsage || !strings.Contains(out, want) ||
+			strings.Count(out, "\n") != 1 {
 			t.Errorf("%s: exit code %d, %q, want one line with %q", flag, code, out, want)
 		}
 	}
@@ -134,7 +137,8 @@ func TestDevUsualPorts(t *testing.T) {
 	for len(listeners) > 0 { // each round frees the port that the error names
 		code, out := runToEnd(t, "dev", "--host", host)
 		named := func(l net.Listener) bool {
-			return out == fmt.Sprintf("refbroker: %s is in use; stop the process that listens there, or use --free-ports\n", l.Addr()) && l.Close() == nil
+			return out == fmt.Sprintf("refbroker: %s is in use; stop the process that listens there, or use --free-ports\n", l.Addr()) &&
+				l.Close() == nil
 		}
 		before := len(listeners)
 		listeners = slices.DeleteFunc(listeners, named)
@@ -148,7 +152,8 @@ func TestDevUsualPorts(t *testing.T) {
 		t.Errorf("ready: exit code %d, %q", code, out)
 	}
 	stop()
-	if got := banner["name server"] + " " + banner["broker"] + " " + banner["gRPC proxy"]; got != host+":9876 "+host+":10911 "+host+":8081" {
+	if got := banner["name server"] + " " + banner["broker"] + " " + banner["gRPC proxy"]; got != host+":9876 "+host+
+		":10911 "+host+":8081" {
 		t.Errorf("the addresses are %s", got)
 	}
 	if left, err := os.ReadDir(temp); len(left) > 0 || err != nil || !strings.HasPrefix(banner["store"], temp) {

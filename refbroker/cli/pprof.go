@@ -102,7 +102,8 @@ func requireOwnHost(next http.Handler, listener net.Listener, address string) ht
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := (&url.URL{Host: r.Host}).Hostname()
 		ip, err := netip.ParseAddr(host)
-		if (err == nil && (ip.IsLoopback() || !loopback)) || strings.EqualFold(host, "localhost") || (name != "" && strings.EqualFold(host, name)) {
+		if (err == nil && (ip.IsLoopback() || !loopback)) || strings.EqualFold(host, "localhost") ||
+			(name != "" && strings.EqualFold(host, name)) {
 			next.ServeHTTP(w, r)
 			return
 		}

@@ -71,7 +71,9 @@ func TestPprofEndpoint(t *testing.T) {
 	if status, body := get("cmdline"); status != http.StatusNotFound {
 		t.Errorf("cmdline: status %d, %q", status, body)
 	}
-	for name, want := range map[string]int{match[1]: 200, "[::1]:1": 200, "evil.example": 403, "localhost.evil.example": 403, "10.0.0.1": 403, "": 403} {
+	for name, want := range map[string]int{
+		match[1]: 200, "[::1]:1": 200, "evil.example": 403, "localhost.evil.example": 403, "10.0.0.1": 403, "": 403,
+	} {
 		host = name
 		if status, _ := get("heap"); status != want {
 			t.Errorf("Host %q: status %d, want %d", host, status, want)

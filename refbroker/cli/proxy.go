@@ -50,7 +50,8 @@ process, and every broker needs such a proxy.`,
 	flags.StringVarP(&f.namesrvAddr, "namesrvAddr", "n", "", namesrvHelp)
 	flags.StringVar(&f.configPath, "proxyConfigPath", "",
 		"settings, a `FILE` in JSON; -pc for short (default: conf/rmq-proxy.json of $ROCKETMQ_HOME, if it is there)")
-	flags.StringVar(&f.mode, "proxyMode", "", "`MODE`, cluster or local; -pm for short (default: proxyMode of the file, else cluster)")
+	flags.StringVar(&f.mode, "proxyMode", "",
+		"`MODE`, cluster or local; -pm for short (default: proxyMode of the file, else cluster)")
 	flags.StringVar(&f.brokerConfigPath, "brokerConfigPath", "",
 		"settings of the broker in mode local, a `FILE` of Java properties; -bc for short")
 	f.registerLog(cmd)
@@ -117,7 +118,8 @@ func (f *proxyFlags) runProxy(cmd *cobra.Command, log *slog.Logger) error {
 
 func proxyStartError(err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) && !errors.Is(err, exporter.ErrListen) {
-		return usagef("the port is in use: %w; stop the other process or set grpcServerPort or remotingListenPort in the file given with -pc", err)
+		return usagef(
+			"the port is in use: %w; stop the other process or set grpcServerPort or remotingListenPort in the file given with -pc", err)
 	}
 	return startError(err, "")
 }
@@ -170,8 +172,9 @@ func inheritAccessControl(cfg *proxy.Config, own *broker.Config, where string) e
 	access.Authorization = access.Authorization || own.Access.Authorization
 	access.InnerClient = cmp.Or(access.InnerClient, own.Access.InnerClient)
 	if own.Access.Authentication && access.InnerClient == "" {
-		return usagef("authenticationEnabled is true in %s, and the proxy in the broker's process has no credentials to sign its requests: "+
-			"set innerClientAuthenticationCredentials there, too", where)
+		return usagef(
+			"authenticationEnabled is true in %s, and the proxy in the broker's process has no credentials to sign its requests: "+
+				"set innerClientAuthenticationCredentials there, too", where)
 	}
 	return nil
 }

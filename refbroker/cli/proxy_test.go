@@ -25,8 +25,10 @@ func TestProxyNodes(t *testing.T) {
 	t.Parallel()
 	const encrypted = "tls.server.mode=enforcing"
 	ns := startNode(t, "namesrv", "-c", namesrvConf(t, encrypted))
-	conf := write(t, "rmq-proxy.json", `{"grpcServerPort": 0, /* any */ remotingListenPort: 0, "bindAddress": "127.0.0.1", "grpcThreadPoolNums": 8, "tls.server.mode": "enforcing"}`)
-	local := startNodeUntil(t, "rocketmq-proxy startup", "broker", "--enable-proxy", "-n", ns.addr(), "-c", brokerConf(t, encrypted), "-pc", conf)
+	conf := write(t, "rmq-proxy.json",
+		`{"grpcServerPort": 0, /* any */ remotingListenPort: 0, "bindAddress": "127.0.0.1", "grpcThreadPoolNums": 8, "tls.server.mode": "enforcing"}`)
+	local := startNodeUntil(t, "rocketmq-proxy startup", "broker", "--enable-proxy", "-n", ns.addr(), "-c",
+		brokerConf(t, encrypted), "-pc", conf)
 	cluster := startNodeUntil(t, "rocketmq-proxy startup", "proxy", "-n", ns.addr(), "-pc="+conf, "-pm", "cluster")
 	for _, n := range []*node{local, cluster} {
 		m := proxyAddr.FindStringSubmatch(n.ready)
@@ -60,19 +62,24 @@ func TestGuardedProxy(t *testing.T) {
 	t.Parallel()
 	ns := startNode(t, "namesrv", "-c", namesrvConf(t))
 	conf := write(t, "rmq-proxy.json", `{"grpcServerPort": 0, "remotingListenPort": 0, "bindAddress": "127.0.0.1"}`)
-	settings := []string{"authenticationEnabled=true", "authorizationEnabled=true", `initAuthenticationUser={"username":"root","password":"root-secret"}`}
+	settings := []string{
+		"authenticationEnabled=true", "authorizationEnabled=true",
+		`initAuthenticationUser={"username":"root","password":"root-secret"}`,
+	}
 	var stderr log
 	args := func() []string {
 		return []string{"broker", "--enable-proxy", "-n", ns.addr(), "-c", brokerConf(t, settings...), "-pc", conf}
 	}
-	if code := Run(t.Context(), args(), io.Discard, &stderr); code != exitUsage || !strings.Contains(stderr.String(), "set innerClientAuthenticationCredentials there") {
+	if code := Run(t.Context(), args(), io.Discard, &stderr); code != exitUsage ||
+		!strings.Contains(stderr.String(), "set innerClientAuthenticationCredentials there") {
 		t.Errorf("exit code %d: %s", code, &stderr)
 	}
 	settings = append(settings, `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"node-secret"}`)
 	n := startNodeUntil(t, "rocketmq-proxy startup", args()...)
 	addr := proxyAddr.FindStringSubmatch(n.ready)[1]
 	nobody, _ := proxytest.Dial(t, addr, "c")
-	if a, err := nobody.SendMessage(t.Context(), proxytest.SendRequest("broker-a", "x", nil)); err != nil || a.GetStatus().GetCode() != v2.Code_UNAUTHORIZED {
+	if a, err := nobody.SendMessage(t.Context(), proxytest.SendRequest("broker-a", "x", nil)); err != nil ||
+		a.GetStatus().GetCode() != v2.Code_UNAUTHORIZED {
 		t.Errorf("nobody: %v, %v", a, err)
 	}
 	root, _ := proxytest.Dial(t, addr, "c", proxytest.Signed("root", "root-secret"))
@@ -86,19 +93,24 @@ func TestGuardedProxy(t *testing.T) {
 func TestLocalProxyBehindPortMapping(t *testing.T) {
 	t.Parallel()
 	ns := startNode(t, "namesrv", "-c", namesrvConf(t))
-	conf := write(t, "rmq-proxy.json", `{"grpcServerPort": 0, "remotingListenPort": 0, "bindAddress": "127.0.0.1", "useEndpointPortFromRequest": true}`)
-	n := startNodeUntil(t, "rocketmq-proxy startup", "broker", "--enable-proxy", "-n", ns.addr(), "-c", brokerConf(t, "advertisedPort=1"), "-pc", conf)
+	conf := write(t, "rmq-proxy.json",
+		`{"grpcServerPort": 0, "remotingListenPort": 0, "bindAddress": "127.0.0.1", "useEndpointPortFromRequest": true}`)
+	n := startNodeUntil(t, "rocketmq-proxy startup", "broker", "--enable-proxy", "-n", ns.addr(), "-c",
+		brokerConf(t, "advertisedPort=1"), "-pc", conf)
 	mapped := proxytest.NewForwarder(t)
 	mapped.ForwardTo(proxyAddr.FindStringSubmatch(n.ready)[1])
 	client, _ := proxytest.Dial(t, mapped.Addr(), "c")
 	topic := &v2.Resource{Name: "broker-a"}
 	outer := proxytest.Endpoints(mapped.Addr())
 	route, err := client.QueryRoute(t.Context(), &v2.QueryRouteRequest{Topic: topic, Endpoints: outer})
-	if err != nil || len(route.GetMessageQueues()) == 0 || !proto.Equal(route.GetMessageQueues()[0].GetBroker().GetEndpoints(), outer) {
+	if err != nil || len(route.GetMessageQueues()) == 0 ||
+		!proto.Equal(route.GetMessageQueues()[0].GetBroker().GetEndpoints(), outer) {
 		t.Fatalf("route: %v, %v; want %v", route, err, outer)
 	}
-	assigned, err := client.QueryAssignment(t.Context(), &v2.QueryAssignmentRequest{Topic: topic, Group: &v2.Resource{Name: "g"}, Endpoints: outer})
-	if err != nil || len(assigned.GetAssignments()) == 0 || !proto.Equal(assigned.GetAssignments()[0].GetMessageQueue().GetBroker().GetEndpoints(), outer) {
+	assigned, err := client.QueryAssignment(t.Context(),
+		&v2.QueryAssignmentRequest{Topic: topic, Group: &v2.Resource{Name: "g"}, Endpoints: outer})
+	if err != nil || len(assigned.GetAssignments()) == 0 ||
+		!proto.Equal(assigned.GetAssignments()[0].GetMessageQueue().GetBroker().GetEndpoints(), outer) {
 		t.Fatalf("assignment: %v, %v; want %v", assigned, err, outer)
 	}
 	proxytest.SendUntilStored(t, client, "broker-a")
@@ -119,7 +131,8 @@ func TestLocalProxyEndsPolls(t *testing.T) {
 	defer admin.Close()
 	awaitHeld := func(want string) {
 		t.Helper()
-		request := protocol.NewRequest(protocol.CodePollingInfo, &protocol.PollingInfoRequestHeader{Topic: "broker-a", ConsumerGroup: "g", QueueID: -1})
+		request := protocol.NewRequest(protocol.CodePollingInfo,
+			&protocol.PollingInfoRequestHeader{Topic: "broker-a", ConsumerGroup: "g", QueueID: -1})
 		for end := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
 			resp, err := admin.Invoke(t.Context(), broker, request)
 			if err != nil || time.Now().After(end) {

@@ -39,7 +39,10 @@ func serveReadiness(running context.Context, addr string, log *slog.Logger) (*re
 	if err != nil {
 		return nil, err
 	}
-	s := &readinessServer{running: running, url: fmt.Sprintf("http://%s/ready", vnet.Dialable(listener.Addr().(*net.TCPAddr).AddrPort()))}
+	s := &readinessServer{
+		running: running,
+		url:     fmt.Sprintf("http://%s/ready", vnet.Dialable(listener.Addr().(*net.TCPAddr).AddrPort())),
+	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /ready", func(w http.ResponseWriter, r *http.Request) {
 		if err := s.check(r.Context()); err != nil {

@@ -163,7 +163,8 @@ func printReport(w io.Writer, r *inspect.Report) error {
 	if !r.Sound {
 		verdict = "damaged"
 	}
-	_, err := fmt.Fprintf(w, "%s: %d errors, %d warnings; commit log %d to %d with %d records of %d bytes, %d queues with %d units, %d keys\n",
+	_, err := fmt.Fprintf(w,
+		"%s: %d errors, %d warnings; commit log %d to %d with %d records of %d bytes, %d queues with %d units, %d keys\n",
 		verdict, r.Errors, r.Warnings, r.Begin, r.End, r.Records, r.Bytes, r.Queues, r.Units, r.Keys)
 	return err
 }

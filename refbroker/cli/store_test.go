@@ -15,7 +15,8 @@ func TestStoreCommands(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "broker.conf")
-	text := "storePathRootDir=" + dir + "/store\nlistenPort=0\nbrokerIP1=127.0.0.1\nmappedFileSizeCommitLog=65536\nmaxHashSlotNum=100\nmaxIndexNum=1000\n"
+	text := "storePathRootDir=" + dir +
+		"/store\nlistenPort=0\nbrokerIP1=127.0.0.1\nmappedFileSizeCommitLog=65536\nmaxHashSlotNum=100\nmaxIndexNum=1000\n"
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +25,8 @@ func TestStoreCommands(t *testing.T) {
 		t.Fatal(code, n.stderr)
 	}
 	for name, group := range map[string]string{"consumerOffset.json": "Now", "lmqConsumerOffset.json": "Once"} {
-		if err := os.WriteFile(filepath.Join(dir, "store", "config", name), []byte(`{"offsetTable":{"T@`+group+`":{0:1}}}`), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, "store", "config", name), []byte(`{"offsetTable":{"T@`+group+`":{0:1}}}`),
+			0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -51,7 +53,8 @@ func TestStoreCommands(t *testing.T) {
 		{"store verify -c " + dir + "/none", exitUsage, "", "cannot be read"},
 		{"store forget", exitUsage, "", "refbroker: unknown command or argument \"forget\"; see refbroker store --help"},
 		{"store dump records --limit x", exitUsage, "", "--limit x: want a whole number; see refbroker store dump records --help"},
-		{"broker -p autoCreateTopicEnable=false", exitOK, "autoCreateTopicEnable=true\n", "autoCreateTopicEnable=false has no effect here"},
+		{"broker -p autoCreateTopicEnable=false", exitOK, "autoCreateTopicEnable=true\n",
+			"autoCreateTopicEnable=false has no effect here"},
 		{"namesrv a=b start", exitUsage, "", "unknown command or argument \"start\""},
 		{"store dump --help", exitOK, "Examples:\n  refbroker store dump records ~/store", ""},
 	} {
@@ -64,7 +67,8 @@ func TestStoreCommands(t *testing.T) {
 	var errs bytes.Buffer
 	interrupted, interrupt := context.WithCancel(context.Background())
 	interrupt()
-	if code := Run(interrupted, []string{"store", "dump", "checkpoint", "-c", file}, io.Discard, &errs); code != exitFailed || errs.String() != "refbroker: interrupted\n" {
+	if code := Run(interrupted, []string{"store", "dump", "checkpoint", "-c", file}, io.Discard, &errs); code != exitFailed ||
+		errs.String() != "refbroker: interrupted\n" {
 		t.Errorf("interrupted: exit code %d\n%s", code, &errs)
 	}
 	errs.Reset()
@@ -74,7 +78,8 @@ func TestStoreCommands(t *testing.T) {
 	}
 	defer output.Close()
 	reader.Close()
-	if code := Run(context.Background(), []string{"store", "dump", "checkpoint", "-c", file}, output, &errs); code != exitOK || errs.Len() > 0 {
+	if code := Run(context.Background(), []string{"store", "dump", "checkpoint", "-c", file}, output, &errs); code != exitOK ||
+		errs.Len() > 0 {
 		t.Errorf("a reader that has enough: exit code %d\n%s", code, &errs)
 	}
 	damage(t, dir+"/store/config/topics.json")
@@ -102,7 +107,8 @@ func TestDefaultStoreDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	var errs bytes.Buffer
-	if code := Run(context.Background(), []string{"store", "verify", "-c", file}, io.Discard, &errs); code != exitUsage || !strings.Contains(errs.String(), "no message store at "+home+"/store") {
+	if code := Run(context.Background(), []string{"store", "verify", "-c", file}, io.Discard, &errs); code != exitUsage ||
+		!strings.Contains(errs.String(), "no message store at "+home+"/store") {
 		t.Errorf("exit code %d, %s", code, &errs)
 	}
 }

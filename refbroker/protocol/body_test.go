@@ -89,7 +89,8 @@ func TestUnmarshalDefaults(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	if err := Unmarshal([]byte(`{"consumeEnable":false,"retryMaxTimes":0}`), &group); err != nil || group.ConsumeEnable || group.RetryMaxTimes != 0 {
+	if err := Unmarshal([]byte(`{"consumeEnable":false,"retryMaxTimes":0}`), &group); err != nil || group.ConsumeEnable ||
+		group.RetryMaxTimes != 0 {
 		t.Errorf("what is there counts: %+v, %v", group, err)
 	}
 }

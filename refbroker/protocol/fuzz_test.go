@@ -61,7 +61,8 @@ func FuzzDecodeCommand(f *testing.F) {
 			t.Fatal(diff)
 		}
 		for _, h := range []interface{ Decode(Fields) error }{
-			new(SendMessageRequestHeader), new(SendMessageResponseHeader), new(PullMessageRequestHeader), new(PullMessageResponseHeader), new(PopMessageRequestHeader),
+			new(SendMessageRequestHeader), new(SendMessageResponseHeader), new(PullMessageRequestHeader),
+			new(PullMessageResponseHeader), new(PopMessageRequestHeader),
 			new(PopMessageResponseHeader), new(RegisterBrokerResponseHeader),
 		} {
 			_ = h.Decode(c.Fields)

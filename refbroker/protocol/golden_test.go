@@ -150,7 +150,8 @@ func TestGoldenHeaders(t *testing.T) {
 		var h typed
 		c := g.command(t)
 		switch {
-		case g.Kind == "response" && !slices.Contains([]ResponseCode{RespSuccess, RespPullNotFound, RespPullRetryImmediately, RespPullOffsetMoved}, g.Code):
+		case g.Kind == "response" &&
+			!slices.Contains([]ResponseCode{RespSuccess, RespPullNotFound, RespPullRetryImmediately, RespPullOffsetMoved}, g.Code):
 			continue
 		case slices.Contains([]RequestCode{10, 310, 320, 324, 325}, g.Request) && g.Kind == "response":
 			h = new(SendMessageResponseHeader)

@@ -69,16 +69,25 @@ func TestTypedHeadersRoundTrip(t *testing.T) {
 		want, decode typed
 	}{
 		{"send V2", &send, &send, &SendMessageRequestHeader{Topic: "left over"}},
-		{"send response", &SendMessageResponseHeader{MsgID: "x", QueueID: 1, QueueOffset: 2, TransactionID: "t", BatchUniqID: "u", RecallHandle: "h", Region: "R", TraceOn: true},
-			&SendMessageResponseHeader{MsgID: "x", QueueID: 1, QueueOffset: 2, TransactionID: "t", BatchUniqID: "u", RecallHandle: "h", Region: "R", TraceOn: true}, &SendMessageResponseHeader{}},
-		{"send response, id from its parts", &SendMessageResponseHeader{StoreHost: netip.MustParseAddrPort("127.0.0.1:10911"), PhysicalOffset: 255},
+		{"send response", &SendMessageResponseHeader{
+			MsgID: "x", QueueID: 1, QueueOffset: 2, TransactionID: "t", BatchUniqID: "u", RecallHandle: "h", Region: "R", TraceOn: true,
+		},
+			&SendMessageResponseHeader{MsgID: "x", QueueID: 1, QueueOffset: 2, TransactionID: "t", BatchUniqID: "u",
+				RecallHandle: "h", Region: "R", TraceOn: true}, &SendMessageResponseHeader{}},
+		{"send response, id from its parts",
+			&SendMessageResponseHeader{StoreHost: netip.MustParseAddrPort("127.0.0.1:10911"), PhysicalOffset: 255},
 			&SendMessageResponseHeader{MsgID: "7F00000100002A9F00000000000000FF"}, &SendMessageResponseHeader{}},
 		{"pull", &pull, &pull, &PullMessageRequestHeader{}},
-		{"pull response", &PullMessageResponseHeader{SuggestWhichBrokerID: 1, NextBeginOffset: 2, MinOffset: 3, MaxOffset: 4, OffsetDelta: 5, TopicSysFlag: 6, GroupSysFlag: 7, ForbiddenType: 8},
-			&PullMessageResponseHeader{SuggestWhichBrokerID: 1, NextBeginOffset: 2, MinOffset: 3, MaxOffset: 4, OffsetDelta: 5, TopicSysFlag: 6, GroupSysFlag: 7, ForbiddenType: 8}, &PullMessageResponseHeader{}},
+		{"pull response", &PullMessageResponseHeader{
+			SuggestWhichBrokerID: 1, NextBeginOffset: 2, MinOffset: 3, MaxOffset: 4, OffsetDelta: 5, TopicSysFlag: 6,
+			GroupSysFlag: 7, ForbiddenType: 8,
+		},
+			&PullMessageResponseHeader{SuggestWhichBrokerID: 1, NextBeginOffset: 2, MinOffset: 3, MaxOffset: 4, OffsetDelta: 5,
+				TopicSysFlag: 6, GroupSysFlag: 7, ForbiddenType: 8}, &PullMessageResponseHeader{}},
 		{"pop", &pop, &pop, &PopMessageRequestHeader{}},
 		{"pushed reply", &pushedReply, &pushedReply, &ReplyMessageRequestHeader{BornHost: "left over"}},
-		{"registration", &RegisterBrokerResponseHeader{"ha", "master"}, &RegisterBrokerResponseHeader{"ha", "master"}, &RegisterBrokerResponseHeader{}},
+		{"registration", &RegisterBrokerResponseHeader{"ha", "master"}, &RegisterBrokerResponseHeader{"ha", "master"},
+			&RegisterBrokerResponseHeader{}},
 	}
 	for _, tt := range tests {
 		for _, encoding := range []Encoding{JSON, Binary} {
@@ -106,7 +115,8 @@ func TestSendForms(t *testing.T) {
 		code   RequestCode
 		fields Fields
 	}{
-		{CodeSendMessage, append(v1, throughWire(t, &other, JSON)...)}, {CodeSendReplyMessage, v1}, {CodeSendMessageV2, append(v2, throughWire(t, other.V1(), JSON)...)},
+		{CodeSendMessage, append(v1, throughWire(t, &other, JSON)...)}, {CodeSendReplyMessage, v1}, {CodeSendMessageV2,
+			append(v2, throughWire(t, other.V1(), JSON)...)},
 		{CodeSendBatchMessage, v2}, {CodeSendReplyMessageV2, v2},
 	} {
 		var got SendMessageRequestHeader
@@ -255,7 +265,10 @@ func TestHeaderFields(t *testing.T) {
 
 func TestDecodeHeader(t *testing.T) {
 	t.Parallel()
-	fields := Fields{{"clusterName", "c"}, {"brokerAddr", "a:1"}, {"brokerName", "b"}, {"brokerId", "7"}, {"maxOffset", "9223372036854775807"}, {"other", "x"}}
+	fields := Fields{
+		{"clusterName", "c"}, {"brokerAddr", "a:1"}, {"brokerName", "b"}, {"brokerId", "7"}, {"maxOffset",
+			"9223372036854775807"}, {"other", "x"},
+	}
 	want := BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerAddr: "a:1", BrokerName: "b", BrokerID: 7,
 		Epoch: -1, MaxOffset: math.MaxInt64, ConfirmOffset: -1, TimeoutMillis: 10000, ElectionPriority: math.MaxInt32}
 	var h BrokerHeartbeatRequestHeader
@@ -284,8 +297,10 @@ func TestSendTemplate(t *testing.T) {
 		h := SendMessageRequestHeader{
 			ProducerGroup: draw("group"), Topic: draw("topic"), DefaultTopic: draw("default topic"), BrokerName: draw("broker"),
 			DefaultTopicQueueNums: number.Draw(t, "queues"),
-			Flag:                  number.Draw(t, "flag"), ReconsumeTimes: number.Draw(t, "reconsumed"), MaxReconsumeTimes: number.Draw(t, "max reconsume"),
-			UnitMode: rapid.Bool().Draw(t, "unit"), Batch: rapid.Bool().Draw(t, "batch"), HasMaxReconsumeTimes: rapid.Bool().Draw(t, "has max"),
+			Flag:                  number.Draw(t, "flag"), ReconsumeTimes: number.Draw(t, "reconsumed"),
+			MaxReconsumeTimes: number.Draw(t, "max reconsume"),
+			UnitMode:          rapid.Bool().Draw(t, "unit"), Batch: rapid.Bool().Draw(t, "batch"),
+			HasMaxReconsumeTimes: rapid.Bool().Draw(t, "has max"),
 		}
 		template := NewSendTemplate(h)
 		opaque := number.Draw(t, "opaque")

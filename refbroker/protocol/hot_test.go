@@ -22,8 +22,9 @@ func hotPath() map[string]*Command {
 	return map[string]*Command{
 		"send request":    {Code: CodeSendMessageV2, Language: LanguageGo, Version: Version, Header: &send, Body: body},
 		"send request V1": {Code: CodeSendMessage, Language: LanguageGo, Version: Version, Header: send.V1(), Body: body},
-		"send response": {Flag: FlagResponse, Version: Version, Header: &SendMessageResponseHeader{StoreHost: v4, PhysicalOffset: 1 << 40,
-			QueueID: 3, QueueOffset: 123456, TransactionID: "7F00000100002A9F0000000000001234", Region: "DefaultRegion", TraceOn: true}},
+		"send response": {Flag: FlagResponse, Version: Version,
+			Header: &SendMessageResponseHeader{StoreHost: v4, PhysicalOffset: 1 << 40,
+				QueueID: 3, QueueOffset: 123456, TransactionID: "7F00000100002A9F0000000000001234", Region: "DefaultRegion", TraceOn: true}},
 		"pull request": {Code: CodePullMessage, Language: LanguageGo, Version: Version, Header: &pull},
 		"pull response": {Flag: FlagResponse, Version: Version, Remark: "FOUND", Body: messages,
 			Header: &PullMessageResponseHeader{NextBeginOffset: 1 << 30, MaxOffset: 1 << 31, TopicSysFlag: 1}},

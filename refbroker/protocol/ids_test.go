@@ -50,7 +50,9 @@ func TestOffsetMsgID(t *testing.T) {
 			}
 		}
 	}
-	for _, bad := range []string{"", "7F", strings.Repeat("G", 32), strings.Repeat("0", 31), strings.Repeat("0", 34), "7F0000010100000F0000000000001234"} {
+	for _, bad := range []string{
+		"", "7F", strings.Repeat("G", 32), strings.Repeat("0", 31), strings.Repeat("0", 34), "7F0000010100000F0000000000001234",
+	} {
 		if _, _, err := ParseOffsetMsgID(bad); !errors.Is(err, ErrBadMsgID) {
 			t.Errorf("%q: %v", bad, err)
 		}

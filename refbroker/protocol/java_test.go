@@ -29,24 +29,34 @@ import (
 // javaClasses are the classes of Java's bodies by our types, below
 // org.apache.rocketmq.remoting.protocol.
 var javaClasses = map[string]any{
-	"body.TopicConfigAndMappingSerializeWrapper": protocol.TopicConfigTable{}, "body.GetConsumerStatusBody": protocol.ConsumerStatusBody{},
-	"heartbeat.HeartbeatData": protocol.HeartbeatData{}, "body.LockBatchRequestBody": protocol.LockBatchBody{},
+	"body.TopicConfigAndMappingSerializeWrapper": protocol.TopicConfigTable{},
+	"body.GetConsumerStatusBody":                 protocol.ConsumerStatusBody{},
+	"heartbeat.HeartbeatData":                    protocol.HeartbeatData{}, "body.LockBatchRequestBody": protocol.LockBatchBody{},
 	"body.LockBatchResponseBody": protocol.LockBatchResult{}, "route.TopicRouteData": protocol.TopicRouteData{},
 	"body.SubscriptionGroupWrapper": protocol.SubscriptionGroupTable{}, "admin.TopicStatsTable": protocol.TopicStatsTable{},
 	"admin.ConsumeStats": protocol.ConsumeStats{}, "body.ConsumerOffsetSerializeWrapper": protocol.ConsumerOffsetTable{},
 	"header.GetConsumerListByGroupResponseBody": protocol.ConsumerList{}, "body.CheckClientRequestBody": protocol.CheckClientBody{},
-	"subscription.SubscriptionGroupConfig": protocol.SubscriptionGroupConfig{}, "body.QueryAssignmentRequestBody": protocol.QueryAssignmentBody{},
-	"body.QueryAssignmentResponseBody": protocol.AssignmentResult{}, "body.SetMessageRequestModeRequestBody": protocol.MessageRequestMode{},
-	"body.MessageRequestModeSerializeWrapper": protocol.MessageRequestModeTable{}, "statictopic.TopicQueueMappingDetail": protocol.TopicQueueMappingDetail{},
-	"body.QueryConsumeTimeSpanBody": protocol.ConsumeTimeSpanBody{}, "body.QuerySubscriptionResponseBody": protocol.SubscriptionBody{},
-	"body.QueryConsumeQueueResponseBody": protocol.ConsumeQueueBody{}, "body.ProducerTableInfo": protocol.ProducerTable{},
-	"statictopic.TopicConfigAndQueueMapping": protocol.TopicConfigAndMapping{}, "body.GetBrokerMemberGroupResponseBody": protocol.BrokerMemberGroupBody{},
-	"body.CreateTopicListRequestBody": protocol.TopicConfigList{}, "body.ConsumeMessageDirectlyResult": protocol.ConsumeDirectlyResult{},
-	"body.ClusterInfo": protocol.ClusterInfo{}, "body.TopicList": protocol.TopicList{}, "body.GroupList": protocol.GroupList{}, "body.KVTable": protocol.KVTable{},
+	"subscription.SubscriptionGroupConfig":    protocol.SubscriptionGroupConfig{},
+	"body.QueryAssignmentRequestBody":         protocol.QueryAssignmentBody{},
+	"body.QueryAssignmentResponseBody":        protocol.AssignmentResult{},
+	"body.SetMessageRequestModeRequestBody":   protocol.MessageRequestMode{},
+	"body.MessageRequestModeSerializeWrapper": protocol.MessageRequestModeTable{},
+	"statictopic.TopicQueueMappingDetail":     protocol.TopicQueueMappingDetail{},
+	"body.QueryConsumeTimeSpanBody":           protocol.ConsumeTimeSpanBody{},
+	"body.QuerySubscriptionResponseBody":      protocol.SubscriptionBody{},
+	"body.QueryConsumeQueueResponseBody":      protocol.ConsumeQueueBody{}, "body.ProducerTableInfo": protocol.ProducerTable{},
+	"statictopic.TopicConfigAndQueueMapping": protocol.TopicConfigAndMapping{},
+	"body.GetBrokerMemberGroupResponseBody":  protocol.BrokerMemberGroupBody{},
+	"body.CreateTopicListRequestBody":        protocol.TopicConfigList{},
+	"body.ConsumeMessageDirectlyResult":      protocol.ConsumeDirectlyResult{},
+	"body.ClusterInfo":                       protocol.ClusterInfo{}, "body.TopicList": protocol.TopicList{},
+	"body.GroupList": protocol.GroupList{}, "body.KVTable": protocol.KVTable{},
 	"body.ConsumerConnection": protocol.ConsumerConnection{}, "body.ProducerConnection": protocol.ProducerConnection{},
 	"body.ResetOffsetBody": protocol.ResetOffsetBody{}, "body.ConsumerRunningInfo": protocol.ConsumerRunningInfo{},
-	"body.BrokerStatsData": protocol.BrokerStatsData{}, "body.ConsumeStatsList": protocol.ConsumeStatsList{}, "body.HARuntimeInfo": protocol.HARuntimeInfo{},
-	"body.SubscriptionGroupList": protocol.SubscriptionGroupList{}, "body.UserInfo": protocol.UserInfo{}, "body.AclInfo": protocol.ACLInfo{},
+	"body.BrokerStatsData": protocol.BrokerStatsData{}, "body.ConsumeStatsList": protocol.ConsumeStatsList{},
+	"body.HARuntimeInfo":         protocol.HARuntimeInfo{},
+	"body.SubscriptionGroupList": protocol.SubscriptionGroupList{}, "body.UserInfo": protocol.UserInfo{},
+	"body.AclInfo": protocol.ACLInfo{},
 }
 
 // oracle collects files for Java to read.
@@ -77,7 +87,8 @@ func (o *oracle) run() map[string]any {
 	}
 	ctx, cancel := context.WithTimeout(o.t.Context(), 2*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, o.peer.Java, "-XX:TieredStopAtLevel=1", "-Duser.home="+o.dir, "-cp", o.peer.Classpath, "testdata/oracle/Reader.java", list)
+	cmd := exec.CommandContext(ctx, o.peer.Java, "-XX:TieredStopAtLevel=1", "-Duser.home="+o.dir, "-cp", o.peer.Classpath,
+		"testdata/oracle/Reader.java", list)
 	out, err := cmd.Output()
 	if err != nil {
 		o.t.Fatalf("the oracle: %v\n%s", err, out)

@@ -11,7 +11,9 @@ func TestJavaStringFunctions(t *testing.T) {
 	if got := Trim("\x00\t \u3000a\u00a0\x1f"); got != "\u3000a\u00a0" {
 		t.Errorf("Trim: %q", got)
 	}
-	for s, want := range map[string]bool{"": true, " \t\x1c\u3000\u2028": true, "\u00a0": false, "\u0085": false, "\u2007": false, "\x00": false, " a": false} {
+	for s, want := range map[string]bool{
+		"": true, " \t\x1c\u3000\u2028": true, "\u00a0": false, "\u0085": false, "\u2007": false, "\x00": false, " a": false,
+	} {
 		if IsBlank(s) != want {
 			t.Errorf("IsBlank(%q) is not %v", s, want)
 		}

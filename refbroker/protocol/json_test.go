@@ -22,8 +22,9 @@ func TestUnmarshalRequestRejectsExpansion(t *testing.T) {
 		"values of any type": `{"consumerDataSet":` + many("0", 10_000) + `}`,
 		"nested lists":       `{"consumerDataSet":` + many(`{"subscriptionDataSet":`+many("{}", 100)+`}`, 100) + `}`,
 		"a reference":        `{"unknown":` + many("{}", 10_000) + `,"x":{"$ref":"$"}}`,
-		"referenced lists":   `{"l":` + many("{}", 50) + `,"consumerDataSet":` + many(`{"subscriptionDataSet":{"$ref":"$.l"}}`, 20) + `}`,
-		"escapes in a key":   `{{{{"` + strings.Repeat("\x01", 100_000) + `":1}:1}:1}:1}`,
+		"referenced lists": `{"l":` + many("{}",
+			50) + `,"consumerDataSet":` + many(`{"subscriptionDataSet":{"$ref":"$.l"}}`, 20) + `}`,
+		"escapes in a key": `{{{{"` + strings.Repeat("\x01", 100_000) + `":1}:1}:1}:1}`,
 	} {
 		var beat HeartbeatData
 		if err := UnmarshalRequest([]byte(body), &beat); !errors.Is(err, fastjson.ErrDecodedTooLarge) || len(beat.ConsumerDataSet) > 0 {
@@ -79,14 +80,16 @@ var clientHeartbeats = []struct {
 		ConsumerData{
 			ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
 			SubscriptionDataSet: []SubscriptionData{
-				{Topic: "T", SubString: "a||b", TagsSet: []string{"a", "b"}, CodeSet: []int32{0, 0}, SubVersion: subVersion, ExpressionType: ExpressionTag},
+				{Topic: "T", SubString: "a||b", TagsSet: []string{"a", "b"}, CodeSet: []int32{0, 0}, SubVersion: subVersion,
+					ExpressionType: ExpressionTag},
 				{Topic: "%RETRY%g", SubString: "*", SubVersion: subVersion, ExpressionType: ExpressionTag},
 			},
 		},
 	},
 	{
 		"C++, a broadcast that is pulled",
-		`{"clientID":"10.0.0.1@4711","consumerDataSet":[{"consumeFromWhere":4,"consumeType":0,"groupName":"g","messageModel":0}]}` + "\n",
+		`{"clientID":"10.0.0.1@4711","consumerDataSet":[{"consumeFromWhere":4,"consumeType":0,"groupName":"g","messageModel":0}]}` +
+			"\n",
 		ConsumerData{ConsumeType: "CONSUME_ACTIVELY", MessageModel: "BROADCASTING", ConsumeFromWhere: "CONSUME_FROM_FIRST_OFFSET"},
 	},
 	{
@@ -106,7 +109,8 @@ var clientHeartbeats = []struct {
 		ConsumerData{
 			ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING",
 			SubscriptionDataSet: []SubscriptionData{{
-				Topic: "T", SubString: "标签", TagsSet: []string{"标签"}, CodeSet: []int32{857175, -3}, SubVersion: subVersion, ExpressionType: ExpressionTag,
+				Topic: "T", SubString: "标签", TagsSet: []string{"标签"}, CodeSet: []int32{857175, -3}, SubVersion: subVersion,
+				ExpressionType: ExpressionTag,
 			}},
 		},
 	},
@@ -131,7 +135,8 @@ func TestHeartbeatsOfClients(t *testing.T) {
 			continue
 		}
 		tt.want.GroupName = "g"
-		if diff := cmp.Diff([]ConsumerData{tt.want}, got.ConsumerDataSet, cmpopts.EquateEmpty()); diff != "" || got.ClientID != "10.0.0.1@4711" {
+		if diff := cmp.Diff([]ConsumerData{tt.want}, got.ConsumerDataSet, cmpopts.EquateEmpty()); diff != "" ||
+			got.ClientID != "10.0.0.1@4711" {
 			t.Errorf("%s: %s, client %s", tt.client, diff, got.ClientID)
 		}
 	}
@@ -213,7 +218,8 @@ func TestCasts(t *testing.T) {
 		}
 	}
 	for _, bad := range []string{
-		`{"int":"five"}`, `{"int":3000000000}`, `{"long":"9223372036854775808"}`, `{"truth":"perhaps"}`, `{"float":"x"}`, `{"float":"NaN"}`,
+		`{"int":"five"}`, `{"int":3000000000}`, `{"long":"9223372036854775808"}`, `{"truth":"perhaps"}`, `{"float":"x"}`,
+		`{"float":"NaN"}`,
 		`{"enum":2}`, `{"enum":true}`, `{"inner":5}`, `{"texts":"x"}`, `{"table":[1]}`, `{"queues":[{"queueId":"x"}]}`,
 	} {
 		if err := Unmarshal([]byte(bad), new(all)); !errors.Is(err, fastjson.ErrBadJSON) {

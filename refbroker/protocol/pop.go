@@ -289,7 +289,8 @@ func (c *PopCheckpoint) Decode(body []byte) error {
 			decodePopMember(&s, key, &c.BrokerName, &c.Group, &c.Topic, &c.PopTime, &c.StartOffset, &c.QueueID)
 		}
 	})
-	if err == nil && (c.Topic == "" || c.Group == "" || c.Num < 0 || c.Num > MaxPopMessages || (len(c.Diffs) > 0 && len(c.Diffs) < int(c.Num))) {
+	if err == nil &&
+		(c.Topic == "" || c.Group == "" || c.Num < 0 || c.Num > MaxPopMessages || (len(c.Diffs) > 0 && len(c.Diffs) < int(c.Num))) {
 		err = errNoCheckpoint
 	}
 	return wrapBadJSON("pop checkpoint", err)
@@ -356,9 +357,10 @@ type PopOrder struct {
 	LastConsume   int64           `json:"l"`           // ms since 1970
 	Offsets       []int64         `json:"o"`           // the first queue offset, then the others minus the first
 	Delivered     map[int64]int32 `json:"oc,omitempty"`
-	NextVisible   map[int64]int64 `json:"ot,omitempty"` // by offset, ms since 1970: messages with another time than PopTime + InvisibleTime
-	PopTime       int64           `json:"popTime"`      // ms since 1970
-	Suspended     uint64          `json:"sp,omitempty"` // a bit for each of Offsets whose redelivery does not count; Java ignores it
+	// by offset, ms since 1970: messages with another time than PopTime + InvisibleTime
+	NextVisible map[int64]int64 `json:"ot,omitempty"`
+	PopTime     int64           `json:"popTime"`      // ms since 1970
+	Suspended   uint64          `json:"sp,omitempty"` // a bit for each of Offsets whose redelivery does not count; Java ignores it
 }
 
 // Offset returns the queue offset of message i.

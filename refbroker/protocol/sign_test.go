@@ -29,9 +29,13 @@ func TestSign(t *testing.T) {
 	wrong := NewSecret("secret-2")
 	h := fullSend
 	for _, encoding := range []Encoding{JSON, Binary} {
-		plain := Command{Code: CodeSendMessageV2, Version: Version, Fields: Fields{{"z", "last"}, {FieldAccessKey, "bob"}, {"empty", ""}}, Header: &h, Body: []byte("body"), Encoding: encoding}
+		plain := Command{
+			Code: CodeSendMessageV2, Version: Version, Fields: Fields{{"z", "last"}, {FieldAccessKey, "bob"}, {"empty", ""}},
+			Header: &h, Body: []byte("body"), Encoding: encoding,
+		}
 		signed := sent(t, who.Sign(plain))
-		if name, _ := signed.Fields.Get(FieldAccessKey); name != "alice" || plain.Fields[1].Value != "bob" || !signed.SignedWith(right) {
+		if name, _ := signed.Fields.Get(FieldAccessKey); name != "alice" || plain.Fields[1].Value != "bob" ||
+			!signed.SignedWith(right) {
 			t.Errorf("%s signs %+v", name, signed)
 		}
 		if _, has := who.Sign(plain).Fields.Get("empty"); has != (encoding == JSON) {
@@ -65,7 +69,11 @@ func TestSignature(t *testing.T) {
 	mac := hmac.New(sha1.New, []byte("secret"))
 	mac.Write([]byte("alice" + "T" + "1" + "body"))
 	signature := base64.StdEncoding.EncodeToString(mac.Sum(nil))
-	c := &Command{Version: Version, Body: []byte("body"), Fields: Fields{{"queueId", "1"}, {"b", "T"}, {"Signature", signature}, {"AccessKey", "alice"}}}
+	c := &Command{
+		Version: Version, Body: []byte("body"), Fields: Fields{
+			{"queueId", "1"}, {"b", "T"}, {"Signature", signature}, {"AccessKey", "alice"},
+		},
+	}
 	if !c.SignedWith(NewSecret("secret")) {
 		t.Error("not as others sign")
 	}
@@ -78,7 +86,8 @@ func TestSignature(t *testing.T) {
 	}
 	mac.Reset()
 	mac.Write([]byte("20250101T000000Z"))
-	if s := NewSecret("secret"); !s.Signed("20250101T000000Z", mac.Sum(nil)) || s.Signed("20250101T000001Z", mac.Sum(nil)) || s.Signed("20250101T000000Z", nil) {
+	if s := NewSecret("secret"); !s.Signed("20250101T000000Z", mac.Sum(nil)) ||
+		s.Signed("20250101T000001Z", mac.Sum(nil)) || s.Signed("20250101T000000Z", nil) {
 		t.Error("texts are not signed as they should")
 	}
 }
@@ -89,7 +98,8 @@ func TestSignedWithDoesNotAllocate(t *testing.T) {
 	}
 	h := fullSend
 	who := &Credentials{AccessKey: "alice", SecretKey: "secret"}
-	c := sent(t, who.Sign(Command{Code: CodeSendMessageV2, Version: Version, Header: &h, Body: make([]byte, 1024), Encoding: Binary}))
+	c := sent(t,
+		who.Sign(Command{Code: CodeSendMessageV2, Version: Version, Header: &h, Body: make([]byte, 1024), Encoding: Binary}))
 	secret := NewSecret("secret")
 	ok := true
 	if n := testing.AllocsPerRun(200, func() { ok = ok && c.SignedWith(secret) }); n > 0 || !ok {

@@ -48,7 +48,8 @@ func TestAfterBatch(t *testing.T) {
 	defer nc.Close() //nolint:errcheck // the test is over
 	var frames []byte
 	for i, body := range []string{"a", "panics", "b"} {
-		frames, err = protocol.AppendCommand(frames, &protocol.Command{Code: codeBatched, Opaque: int32(i), Body: []byte(body)}, protocol.MaxFrame)
+		frames, err = protocol.AppendCommand(frames,
+			&protocol.Command{Code: codeBatched, Opaque: int32(i), Body: []byte(body)}, protocol.MaxFrame)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -78,7 +78,9 @@ func TestFullBatchIsSentWithoutRelease(t *testing.T) {
 	large := strings.Repeat("x", maxBatchBytes)
 	batchOf(t, b, responses, "small", large)
 	expect(t, responses, "small", large)
-	err := b.Go(&protocol.Command{Body: make([]byte, protocol.MaxFrame)}, func(*protocol.Command, error) { t.Error("done was called") })
+	err := b.Go(&protocol.Command{Body: make([]byte, protocol.MaxFrame)}, func(*protocol.Command, error) {
+		t.Error("done was called")
+	})
 	if !errors.Is(err, protocol.ErrFrameTooLarge) {
 		t.Errorf("a frame that is too large: %v", err)
 	}
@@ -142,13 +144,14 @@ func TestLateResponses(t *testing.T) {
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	responses := make(chan string, 100)
 	call := func(body string, timeout time.Duration) *Request {
-		err := g.client.GoTimeout(g.addr, &protocol.Command{Code: codeLater, Body: []byte(body)}, timeout, func(resp *protocol.Command, err error) {
-			if err != nil {
-				responses <- body + " late"
-				return
-			}
-			responses <- string(resp.Body)
-		})
+		err := g.client.GoTimeout(g.addr, &protocol.Command{Code: codeLater, Body: []byte(body)}, timeout,
+			func(resp *protocol.Command, err error) {
+				if err != nil {
+					responses <- body + " late"
+					return
+				}
+				responses <- string(resp.Body)
+			})
 		if err != nil {
 			t.Fatal(err)
 		}

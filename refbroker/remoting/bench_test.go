@@ -115,6 +115,10 @@ func (h header) AppendTo(e *protocol.FieldEncoder) {
 
 var (
 	sendRequest = &header{{"a", "group"}, {"b", "BenchTopic"}, {"c", "TBW102"}, {"d", "4"}, {"e", "3"}, {"f", "0"},
-		{"g", "1700000000000"}, {"h", "0"}, {"i", "UNIQ_KEY\x01AC1100010001\x02WAIT\x01true\x02"}, {"j", "0"}, {"k", "false"}, {"m", "false"}}
-	sendAnswer = &header{{"msgId", "7F00000100002A9F0000000000000000"}, {"queueId", "3"}, {"queueOffset", "123456"}, {"MSG_REGION", "DefaultRegion"}, {"TRACE_ON", "true"}}
+		{"g", "1700000000000"}, {"h", "0"}, {"i", "UNIQ_KEY\x01AC1100010001\x02WAIT\x01true\x02"}, {"j", "0"}, {"k", "false"},
+		{"m", "false"}}
+	sendAnswer = &header{
+		{"msgId", "7F00000100002A9F0000000000000000"}, {"queueId", "3"}, {"queueOffset", "123456"}, {"MSG_REGION",
+			"DefaultRegion"}, {"TRACE_ON", "true"},
+	}
 )

@@ -90,7 +90,9 @@ func (cl *Client) Invoke(ctx context.Context, addr string, cmd *protocol.Command
 
 // InvokeWithin is Invoke with a timeout besides ctx; 0 means none. The timeout is cheaper than a deadline of a context, and
 // expires up to about 10 ms late.
-func (cl *Client) InvokeWithin(ctx context.Context, addr string, cmd *protocol.Command, timeout time.Duration) (resp *protocol.Command, err error) {
+func (cl *Client) InvokeWithin(
+	ctx context.Context, addr string, cmd *protocol.Command, timeout time.Duration,
+) (resp *protocol.Command, err error) {
 	err = cl.withConn(addr, func(c *Conn) error {
 		resp, err = c.invoke(ctx, cmd, timeout)
 		return err

@@ -297,8 +297,8 @@ type Finisher interface {
 func (c *Conn) AfterBatch(f Finisher) { c.batch = append(c.batch, f) }
 
 // AfterResponses calls f in the reader after it has written the responses of the current batch, so that they need not wait for f.
-// It is for work that one call does for all requests: a batch has only one f, the last. If the connection ends first, f may not be
-// called. Only handlers of Inline routes may call AfterResponses, before they return.
+// It is for work that one call does for all requests: a batch has only one f, the last. If the connection ends first, f
+// may not be called. Only handlers of Inline routes may call AfterResponses, before they return.
 func (c *Conn) AfterResponses(f func()) { c.followUp = f }
 
 func (c *Conn) runFollowUp() {

@@ -114,7 +114,8 @@ func decryptPBES2(params, data []byte, password string) ([]byte, error) {
 	sum := pbkdf2Hashes[derivation.Hash.Algorithm.String()]
 	with := pbes2Ciphers[scheme.Cipher.Algorithm.String()]
 	if sum == nil || with.make == nil {
-		return nil, fmt.Errorf("the key is encrypted with the hash %s and the cipher %s, want HMAC with SHA-1 or SHA-2, and AES or 3DES in CBC mode",
+		return nil, fmt.Errorf(
+			"the key is encrypted with the hash %s and the cipher %s, want HMAC with SHA-1 or SHA-2, and AES or 3DES in CBC mode",
 			derivation.Hash.Algorithm, scheme.Cipher.Algorithm)
 	}
 	key, err := pbkdf2.Key(sum, password, derivation.Salt, derivation.Iterations, with.keySize)

@@ -149,7 +149,8 @@ func TestRequestsTooLargeToDecodeAreRejected(t *testing.T) {
 	wantReleased(t, g, b)
 
 	g = start(t, ServerOptions{}, ClientOptions{}, nil)
-	resp, err = g.client.Invoke(t.Context(), g.addr, &protocol.Command{Code: codeEcho, Remark: strings.Repeat("x", maxRequestHeader)})
+	resp, err = g.client.Invoke(t.Context(), g.addr,
+		&protocol.Command{Code: codeEcho, Remark: strings.Repeat("x", maxRequestHeader)})
 	if err != nil || resp.Status != protocol.RespSystemError {
 		t.Errorf("a long header: %v, %.200v", err, resp)
 	}

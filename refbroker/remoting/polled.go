@@ -16,7 +16,8 @@ import (
 // next frame. The poller works in rounds: it reads and handles the frames of all connections that are ready, and then
 // finishes their batches, which thereby share one write to the commit log. The work from AfterResponses comes last. The
 // poller returns a connection to its goroutine for a frame that does not fit the read buffer, while the peer does not read,
-// and at the end of the stream. Consumers are not polled: they would fall behind while they wait for the rounds of busy producers.
+// and at the end of the stream. Consumers are not polled: they would fall behind while they wait for the rounds of busy
+// producers.
 //
 // A reader may block nevertheless, for example on a stalled disk. Then the other connections of the round go back to
 // their goroutines, and a new goroutine takes over the poller: at once if the reader announces it, as it does when it

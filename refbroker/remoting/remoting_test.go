@@ -138,13 +138,14 @@ func TestResponsesOutOfOrder(t *testing.T) {
 	const n = 100
 	responses := make(chan string, n)
 	for i := range n {
-		err := g.client.Go(g.addr, &protocol.Command{Code: codeLater, Body: fmt.Append(nil, i)}, func(resp *protocol.Command, err error) {
-			if err != nil {
-				responses <- err.Error()
-				return
-			}
-			responses <- fmt.Sprintf("%d=%s", i, resp.Body)
-		})
+		err := g.client.Go(g.addr, &protocol.Command{Code: codeLater, Body: fmt.Append(nil, i)},
+			func(resp *protocol.Command, err error) {
+				if err != nil {
+					responses <- err.Error()
+					return
+				}
+				responses <- fmt.Sprintf("%d=%s", i, resp.Body)
+			})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -229,7 +230,8 @@ func TestMaxWait(t *testing.T) {
 			if err != nil {
 				t.Error(err)
 				resp = &protocol.Command{Status: -1}
-			} else if resp.Status != 0 && !strings.HasPrefix(resp.Remark, "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: ") {
+			} else if resp.Status != 0 &&
+				!strings.HasPrefix(resp.Remark, "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: ") {
 				t.Errorf("remark %q", resp.Remark)
 			}
 			codes <- resp.Status
@@ -337,7 +339,8 @@ func TestPeerDies(t *testing.T) {
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	errs := make(chan error, 10)
 	for range 10 {
-		if err := g.client.GoTimeout(g.addr, &protocol.Command{Code: codeLater}, time.Hour, func(_ *protocol.Command, err error) { errs <- err }); err != nil {
+		if err := g.client.GoTimeout(g.addr, &protocol.Command{Code: codeLater}, time.Hour,
+			func(_ *protocol.Command, err error) { errs <- err }); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -381,7 +384,8 @@ func TestCannotConnect(t *testing.T) {
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	const dead = "127.0.0.1:1" // where no test listens
 	for range 3 {
-		if _, err := g.client.Invoke(context.Background(), dead, &protocol.Command{Code: codeEcho}); !errors.Is(err, ErrConnect) || !strings.HasPrefix(err.Error(), dead+": ") {
+		if _, err := g.client.Invoke(context.Background(), dead, &protocol.Command{Code: codeEcho}); !errors.Is(err, ErrConnect) ||
+			!strings.HasPrefix(err.Error(), dead+": ") {
 			t.Errorf("invoke: %v", err)
 		}
 	}
@@ -396,7 +400,9 @@ func TestTimeout(t *testing.T) {
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	began := time.Now()
 	errs := make(chan error, 1)
-	err := g.client.GoTimeout(g.addr, &protocol.Command{Code: codeLater}, 30*time.Millisecond, func(_ *protocol.Command, err error) { errs <- err })
+	err := g.client.GoTimeout(g.addr, &protocol.Command{Code: codeLater}, 30*time.Millisecond, func(_ *protocol.Command, err error) {
+		errs <- err
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -428,7 +434,9 @@ func TestTooMany(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	err := g.client.Go(g.addr, &protocol.Command{Code: codeEcho}, func(*protocol.Command, error) { t.Error("called although it was rejected") })
+	err := g.client.Go(g.addr, &protocol.Command{Code: codeEcho}, func(*protocol.Command, error) {
+		t.Error("called although it was rejected")
+	})
 	if !errors.Is(err, ErrTooMany) {
 		t.Errorf("the 21st: %v", err)
 	}
@@ -492,7 +500,9 @@ func TestEncodingFollowsRequest(t *testing.T) {
 	for _, tc := range []struct {
 		request, want Encoding
 		forced        *Encoding
-	}{{protocol.JSON, protocol.JSON, nil}, {protocol.Binary, protocol.Binary, nil}, {protocol.Binary, protocol.JSON, &jsonEncoding}} {
+	}{
+		{protocol.JSON, protocol.JSON, nil}, {protocol.Binary, protocol.Binary, nil}, {protocol.Binary, protocol.JSON, &jsonEncoding},
+	} {
 		const codeLanguage = 99
 		g := start(t, ServerOptions{encoding: tc.forced}, ClientOptions{Encoding: tc.request}, func(g *rig) {
 			g.server.Handle(codeLanguage, func(r *Request) { r.Error(protocol.RespSuccess, r.Language.String()) })
@@ -518,12 +528,13 @@ func TestRecycledRequestIsHeld(t *testing.T) {
 	for i := range 100 {
 		want := fmt.Sprintf("held %d", i)
 		wg.Add(1)
-		err := g.client.Go(g.addr, &protocol.Command{Code: 11, Body: []byte(want), Fields: protocol.Fields{{Key: "k", Value: want}}}, func(resp *protocol.Command, err error) {
-			defer wg.Done()
-			if err != nil || string(resp.Body) != want+want {
-				t.Errorf("%s: %v", want, err)
-			}
-		})
+		err := g.client.Go(g.addr, &protocol.Command{Code: 11, Body: []byte(want), Fields: protocol.Fields{{Key: "k", Value: want}}},
+			func(resp *protocol.Command, err error) {
+				defer wg.Done()
+				if err != nil || string(resp.Body) != want+want {
+					t.Errorf("%s: %v", want, err)
+				}
+			})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -601,7 +612,8 @@ func TestClosedClient(t *testing.T) {
 	t.Parallel()
 	g := start(t, ServerOptions{}, ClientOptions{}, nil)
 	errs := make(chan error, 1)
-	if err := g.client.Go(g.addr, &protocol.Command{Code: codeLater}, func(_ *protocol.Command, err error) { errs <- err }); err != nil {
+	if err := g.client.Go(g.addr, &protocol.Command{Code: codeLater},
+		func(_ *protocol.Command, err error) { errs <- err }); err != nil {
 		t.Fatal(err)
 	}
 	<-g.later

@@ -49,7 +49,12 @@ const (
 // NewServer returns a server without addresses or handlers.
 func NewServer(opts ServerOptions) *Server {
 	opts.setDefaults()
-	s := &Server{opts: opts, routes: newRoutes(NewPool("default", 16, 10000)), stop: make(chan struct{}), conns: map[*Conn]struct{}{}}
+	s := &Server{
+		opts:   opts,
+		routes: newRoutes(NewPool("default", 16, 10000)),
+		stop:   make(chan struct{}),
+		conns:  map[*Conn]struct{}{},
+	}
 	s.routes.interceptors = opts.Interceptors
 	s.pollers.limit = pollerCount
 	s.tlsConfig = sync.OnceValues(func() (*tls.Config, error) {

@@ -29,9 +29,11 @@ type TLSSettings struct {
 	KeyPath     string `conf:"tls.server.keyPath"` // PEM
 	KeyPassword string `conf:"tls.server.keyPassword"`
 	ClientAuth  string `conf:"tls.server.need.client.auth" oneof:"none|optional|require"`
-	AuthClient  string `conf:"tls.server.authClient" oneof:"|true|false"` // verify the clients' certificate chains; empty: true if TrustPath is set
-	TrustPath   string `conf:"tls.server.trustCertPath"`                  // trusted CAs; empty: the system's
-	ConfigFile  string `conf:"tls.config.file"`                           // a file with more of these settings; the command reads it, not this package
+	// verify the clients' certificate chains; empty: true if TrustPath is set
+	AuthClient string `conf:"tls.server.authClient" oneof:"|true|false"`
+	TrustPath  string `conf:"tls.server.trustCertPath"` // trusted CAs; empty: the system's
+	// a file with more of these settings; the command reads it, not this package
+	ConfigFile string `conf:"tls.config.file"`
 	TLSClientSettings
 }
 
@@ -63,8 +65,9 @@ func (s TLSSettings) ApplyTo(o *ServerOptions) error {
 	}
 	o.TLSConfig = &tls.Config{
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return cert(), nil },
-		ClientAuth:     map[string]tls.ClientAuthType{"optional": tls.RequestClientCert, "require": tls.RequireAnyClientCert}[s.ClientAuth],
-		MinVersion:     tls.VersionTLS12,
+		ClientAuth: map[string]tls.ClientAuthType{"optional": tls.RequestClientCert,
+			"require": tls.RequireAnyClientCert}[s.ClientAuth],
+		MinVersion: tls.VersionTLS12,
 	}
 	if o.TLSConfig.ClientAuth == tls.NoClientCert {
 		return nil
@@ -93,12 +96,13 @@ func (s *TLSSettings) ClientConfig(log *slog.Logger) (*tls.Config, error) {
 // TLSClientSettings are Java's TLS settings for a node's outgoing connections. Embed them in a configuration
 // struct. Files that change are reloaded.
 type TLSClientSettings struct {
-	Enable            string `conf:"tls.enable" oneof:"|true|false"` // empty: true if the node's own servers enforce TLS
-	UseTLS            string `conf:"useTLS" oneof:"|true|false"`     // overrides Enable; Java saves it in a node's file
-	AuthServer        bool   `conf:"tls.client.authServer"`          // verify the servers' certificate chains; host names are never checked
-	ClientTrustPath   string `conf:"tls.client.trustCertPath"`       // trusted CAs; empty: the system's
-	ClientCertPath    string `conf:"tls.client.certPath"`            // presented to servers that request it
-	ClientKeyPath     string `conf:"tls.client.keyPath"`             // PEM
+	Enable string `conf:"tls.enable" oneof:"|true|false"` // empty: true if the node's own servers enforce TLS
+	UseTLS string `conf:"useTLS" oneof:"|true|false"`     // overrides Enable; Java saves it in a node's file
+	// verify the servers' certificate chains; host names are never checked
+	AuthServer        bool   `conf:"tls.client.authServer"`
+	ClientTrustPath   string `conf:"tls.client.trustCertPath"` // trusted CAs; empty: the system's
+	ClientCertPath    string `conf:"tls.client.certPath"`      // presented to servers that request it
+	ClientKeyPath     string `conf:"tls.client.keyPath"`       // PEM
 	ClientKeyPassword string `conf:"tls.client.keyPassword"`
 }
 

@@ -103,7 +103,9 @@ func TestTLSClientAuth(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(tc), func(t *testing.T) {
 			t.Parallel()
-			settings := TLSSettings{Mode: "enforcing", CertPath: cert, KeyPath: key, ClientAuth: tc.auth, AuthClient: tc.verify, TrustPath: tc.trust}
+			settings := TLSSettings{
+				Mode: "enforcing", CertPath: cert, KeyPath: key, ClientAuth: tc.auth, AuthClient: tc.verify, TrustPath: tc.trust,
+			}
 			o := ServerOptions{Log: quiet()}
 			if err := settings.ApplyTo(&o); err != nil {
 				t.Fatal(err)
@@ -181,9 +183,11 @@ func TestTLSClientConfig(t *testing.T) {
 		settings TLSSettings
 		want     bool
 	}{
-		{"as its own servers", TLSSettings{Mode: "enforcing", TLSClientSettings: with(shows, func(s *TLSClientSettings) { s.Enable = "" })}, true},
+		{"as its own servers",
+			TLSSettings{Mode: "enforcing", TLSClientSettings: with(shows, func(s *TLSClientSettings) { s.Enable = "" })}, true},
 		{"plain", TLSSettings{Mode: "permissive"}, false},
-		{"plain in spite of its own servers", TLSSettings{Mode: "enforcing", TLSClientSettings: with(shows, func(s *TLSClientSettings) { s.Enable = "false" })}, false},
+		{"plain in spite of its own servers",
+			TLSSettings{Mode: "enforcing", TLSClientSettings: with(shows, func(s *TLSClientSettings) { s.Enable = "false" })}, false},
 		{"as Java saves it", TLSSettings{Mode: "permissive", TLSClientSettings: with(shows, func(s *TLSClientSettings) {
 			s.Enable = ""
 			s.UseTLS = "true"
@@ -231,7 +235,8 @@ func TestToolTLSConfig(t *testing.T) {
 	}{
 		{"a file", map[string]string{"tls.enable": "true", "tls.config.file": file}, true},
 		{"the mode of servers", map[string]string{"tls.server.mode": "enforcing", "tls.config.file": file}, true},
-		{"an option that overrides the file", map[string]string{"tls.enable": "true", "tls.config.file": file, "tls.test.mode.enable": "true"}, false},
+		{"an option that overrides the file",
+			map[string]string{"tls.enable": "true", "tls.config.file": file, "tls.test.mode.enable": "true"}, false},
 		{"a file alone", map[string]string{"tls.config.file": file}, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -258,7 +263,8 @@ func TestInvalidTLSSettings(t *testing.T) {
 	}{
 		{TLSSettings{CertPath: "/none.pem", KeyPath: key}, "/none.pem"},
 		{TLSSettings{CertPath: cert, KeyPath: cert}, "tls.server.keyPath"},
-		{TLSSettings{CertPath: cert, KeyPath: key, ClientAuth: "require", AuthClient: "true", TrustPath: "/none.pem"}, "tls.server.trustCertPath"},
+		{TLSSettings{CertPath: cert, KeyPath: key, ClientAuth: "require", AuthClient: "true", TrustPath: "/none.pem"},
+			"tls.server.trustCertPath"},
 		{TLSSettings{CertPath: cert, KeyPath: key, ClientAuth: "optional", AuthClient: "true", TrustPath: key}, "no PEM certificate"},
 	} {
 		if err := tc.settings.ApplyTo(&ServerOptions{}); err == nil || !strings.Contains(err.Error(), tc.want) {

@@ -139,7 +139,8 @@ func TestSegmentsTooLarge(t *testing.T) {
 		g.server.Handle(6, func(r *Request) { r.Reply(&protocol.Command{Body: make([]byte, protocol.MaxFrame)}) })
 	})
 	for _, code := range []protocol.RequestCode{5, 6} {
-		if resp, err := g.invoke(code, ""); err != nil || resp.Status != protocol.RespSystemError || !strings.Contains(resp.Remark, "frame too large") {
+		if resp, err := g.invoke(code, ""); err != nil || resp.Status != protocol.RespSystemError ||
+			!strings.Contains(resp.Remark, "frame too large") {
 			t.Errorf("code %d: %+v, %v", code, resp, err)
 		}
 	}
@@ -172,7 +173,8 @@ func TestSegmentsReleasedWhenPeerDies(t *testing.T) {
 func TestProxyProtocol(t *testing.T) {
 	t.Parallel()
 	v2 := func(command, family byte, rest ...byte) string {
-		return string(proxyV2Start) + string([]byte{0x20 | command, family}) + string(binary.BigEndian.AppendUint16(nil, uint16(len(rest)))) + string(rest)
+		return string(proxyV2Start) + string([]byte{0x20 | command, family}) +
+			string(binary.BigEndian.AppendUint16(nil, uint16(len(rest)))) + string(rest)
 	}
 	v4 := []byte{10, 1, 2, 3, 10, 4, 5, 6, 0x1f, 0x90, 0x23, 0x28}
 	v6 := append(append(netip.MustParseAddr("2001:db8::1").AsSlice(), netip.MustParseAddr("2001:db8::2").AsSlice()...), 0, 1, 0, 2)

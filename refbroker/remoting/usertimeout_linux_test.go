@@ -18,7 +18,9 @@ func TestUserTimeout(t *testing.T) {
 		t.Fatal(err)
 	}
 	var ms int
-	if failed := conn.raw.Control(func(fd uintptr) { ms, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) }); failed != nil || err != nil {
+	if failed := conn.raw.Control(
+		func(fd uintptr) { ms, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) }); failed != nil ||
+		err != nil {
 		t.Fatal(failed, err)
 	}
 	if int64(ms) != userTimeout.Milliseconds() {

@@ -122,12 +122,15 @@ func describeEnd(l locale.Language, c *results.Capacity) (status results.Status,
 		return results.Valid, "✓", l.Sprintf("Found"),
 			l.Sprintf("In %s, the thresholds are met at up to %s, and missed at %s.", phase, rate, locale.Rate(a.Missed))
 	case "max":
-		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the thresholds are met at %s, the highest rate that was allowed.", phase, rate)
+		return results.Valid, "✓", l.Sprintf("Found"),
+			l.Sprintf("In %s, the thresholds are met at %s, the highest rate that was allowed.", phase, rate)
 	case "unmeasurable":
-		return results.Valid, "✓", l.Sprintf("Found"), l.Sprintf("In %s, the thresholds are met at %s; at %s nothing could be measured.",
-			phase, rate, locale.Rate(a.Unmeasurable))
+		return results.Valid, "✓", l.Sprintf("Found"),
+			l.Sprintf("In %s, the thresholds are met at %s; at %s nothing could be measured.",
+				phase, rate, locale.Rate(a.Unmeasurable))
 	case "none":
-		return results.Invalid, "✗", l.Sprintf("No rate"), l.Sprintf("In %s, the thresholds are missed even at %s.", phase, locale.Rate(a.Missed))
+		return results.Invalid, "✗", l.Sprintf("No rate"), l.Sprintf("In %s, the thresholds are missed even at %s.", phase,
+			locale.Rate(a.Missed))
 	case "blind":
 		return results.Invalid, "✗", l.Sprintf("Not measured"),
 			l.Sprintf("In %s, nothing could be measured even at %s.", phase, locale.Rate(a.Unmeasurable))
@@ -143,7 +146,11 @@ func describeEnd(l locale.Language, c *results.Capacity) (status results.Status,
 
 func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
 	a := c.Result
-	top := doc.Headline{Label: l.Sprintf("Highest rate"), Value: locale.None, Note: l.Sprintf("of messages in %s", locale.Clean(c.Phase))}
+	top := doc.Headline{
+		Label: l.Sprintf("Highest rate"),
+		Value: locale.None,
+		Note:  l.Sprintf("of messages in %s", locale.Clean(c.Phase)),
+	}
 	if a.Rate > 0 {
 		top.Value = locale.Rate(a.Rate)
 		if a.LowerBound {
@@ -167,7 +174,8 @@ func headlines(l locale.Language, c *results.Capacity) []doc.Headline {
 	brokers := doc.Headline{Label: l.Sprintf("Brokers"), Value: locale.None, Note: l.Sprintf("no rate was found to plan with")}
 	if p := c.Plan; p != nil {
 		brokers.Value = formatNodes(l, p, 1)
-		brokers.Note = l.Sprintf("for %s: %d with %s headroom, plus one spare", locale.Rate(p.Target), p.Needed, locale.Percent(c.Inputs.Headroom))
+		brokers.Note = l.Sprintf("for %s: %d with %s headroom, plus one spare", locale.Rate(p.Target), p.Needed,
+			locale.Percent(c.Inputs.Headroom))
 		if p.MaxBrokers > p.Brokers {
 			brokers.Note += l.Sprintf("; up to %d in all, because the runs varied", p.MaxBrokers)
 		}
@@ -224,7 +232,8 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 			name = l.Sprintf("%s, hold", name)
 		}
 		t.AddIf(s.Outcome != stepMet, name, doc.Rate(s.Rate), doc.Rate(s.Achieved),
-			present.Latency(l, of.Operation, of.Of(&s), t.Head[3]), present.Latency(l, of.Operation, of.Of(&s), t.Head[4]), doc.Prose(outcomeText(l, s)))
+			present.Latency(l, of.Operation, of.Of(&s), t.Head[3]), present.Latency(l, of.Operation, of.Of(&s), t.Head[4]),
+			doc.Prose(outcomeText(l, s)))
 	}
 	if len(t.Rows) == 0 {
 		return &doc.Section{ID: "runs", Title: l.Sprintf("Runs"), Lead: []string{l.Sprintf("No run finished.")}, Brief: true}
@@ -235,7 +244,8 @@ func stepsSection(l locale.Language, c *results.Capacity) *doc.Section {
 		Brief:  true,
 		Tables: []doc.Table{t},
 		Lead: []string{
-			l.Sprintf("A rate passes once it was met one time more than missed, and fails once it was missed two times more than met. An invalid run says nothing about the target and is repeated. Each run is stored in the directory of its name.")},
+			l.Sprintf("A rate passes once it was met one time more than missed, and fails once it was missed two times more " +
+				"than met. An invalid run says nothing about the target and is repeated. Each run is stored in the directory of its name.")},
 	}
 }
 
@@ -257,7 +267,8 @@ func machineSection(l locale.Language, c *results.Capacity) *doc.Section {
 		ID:    "machine",
 		Title: l.Sprintf("Machine"),
 		Facts: []doc.Fact{
-			{l.Sprintf("CPU"), locale.Clean(e.CPU)}, {l.Sprintf("Cores"), strconv.Itoa(e.Cores)}, {l.Sprintf("Memory"), present.Memory(l, e.MemoryBytes)},
+			{l.Sprintf("CPU"), locale.Clean(e.CPU)}, {l.Sprintf("Cores"), strconv.Itoa(e.Cores)}, {l.Sprintf("Memory"),
+				present.Memory(l, e.MemoryBytes)},
 			{l.Sprintf("System"), locale.Clean(e.OS)}, {l.Sprintf("Kernel"), locale.Clean(e.Kernel)},
 			{l.Sprintf("File system"), present.OrUnknown(l, e.Filesystem)},
 		},

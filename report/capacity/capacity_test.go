@@ -24,25 +24,36 @@ func sampleSearch() *results.Capacity {
 			Use: results.StepUse{BodyBytes: 1100, StoredBytes: 1304, PeakAnonBytes: 80 << 20}}
 	}
 	c := &results.Capacity{
-		Schema: results.CapacitySchema, Workload: results.Workload{Name: "flashsale", File: "flashsale.yaml"}, Profile: results.Profile{Name: "go-single", File: "./prod.yaml", Kind: "go"},
+		Schema: results.CapacitySchema, Workload: results.Workload{Name: "flashsale", File: "flashsale.yaml"}, Profile: results.Profile{
+			Name: "go-single", File: "./prod.yaml", Kind: "go",
+		},
 		Driver: "wire", Started: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Finished: time.Date(2026, 1, 2, 3, 24, 5, 0, time.UTC),
 		Thresholds: []string{"rush.send.p99 <= 20ms", "lost == 0", "lag bounded"}, Phase: "rush",
-		Latencies: []results.CapacityLatency{{Threshold: "rush.send.p99 <= 20ms", Operation: results.OpSend, Metric: "p99", Bound: 20_000}},
-		Peak:      1.7, Tolerance: 0.05, Brokers: 1, Replicas: 2, NodeCores: 4, Environment: results.Environment{Cores: 8, CPU: "a processor"},
+		Latencies: []results.CapacityLatency{
+			{Threshold: "rush.send.p99 <= 20ms", Operation: results.OpSend, Metric: "p99", Bound: 20_000},
+		},
+		Peak: 1.7, Tolerance: 0.05, Brokers: 1, Replicas: 2, NodeCores: 4, Environment: results.Environment{
+			Cores: 8, CPU: "a processor",
+		},
 		Steps: []results.CapacityStep{
-			step("01", 1200, "met", "", 900), step("02", 4800, "met", "", 1100), step("03", 19_200, "invalid", "the clock was stepped: run again", 70_000),
+			step("01", 1200, "met", "", 900), step("02", 4800, "met", "", 1100), step("03", 19_200, "invalid",
+				"the clock was stepped: run again", 70_000),
 			step("04", 19_200, "met", "", 3100), step("05", 76_800, "missed", "rush.send.p99 <= 20ms (it was 900ms)", 900_000),
-			step("06", 76_800, "missed", "rush.send.p99 <= 20ms (it was 700ms)", 700_000), step("07", 38_400, "met", "", 9000), step("08", 38_400, "met", "", 8000),
+			step("06", 76_800, "missed", "rush.send.p99 <= 20ms (it was 700ms)", 700_000), step("07", 38_400, "met", "", 9000),
+			step("08", 38_400, "met", "", 8000),
 		},
 		Result: results.CapacityResult{End: "found", Rate: 38_400, Held: true, Missed: 40_000},
 		Resources: []results.ResourceUse{
 			{Name: "broker CPU", Used: 3.9, Limit: 4, Unit: "cores", Exhausted: true}, {Name: "disk", Used: 60e6, Unit: "bytes/s"},
-			{Name: "refusals", Used: 0.0001, Unit: "share", About: "SYSTEM_BUSY"}, {Name: "generator", Used: 120, Unit: "us", GeneratorSide: true},
+			{Name: "refusals", Used: 0.0001, Unit: "share", About: "SYSTEM_BUSY"}, {Name: "generator", Used: 120, Unit: "us",
+				GeneratorSide: true},
 		},
 		Drain:  &results.CapacityDrain{Dir: "09", Backlog: 768_000, Rate: 300_000, PerMessage: 1.2, Seconds: 2.5, Done: true},
 		Inputs: results.CapacityInputs{Target: 200_000, Headroom: 0.3, Retention: 72 * 3600, Backlog: 1e6, Outage: 1800},
-		Plan: &results.CapacityPlan{Target: 200_000, PerBroker: 38_400, Needed: 8, Brokers: 9, MinBrokers: 8, MaxBrokers: 9, Nodes: 18, StoredBytes: 1344, DiskUsable: 0.75, DiskBytes: 8.7e12,
-			DiskTotal: 18 * 8.7e12, AnonBytes: 80 << 20, CacheBytes: 2e9, DrainRate: 2e6, BacklogIdle: 0.5, BacklogBusy: 0.55, OutageBacklog: 3.6e8, OutageBusy: 200},
+		Plan: &results.CapacityPlan{Target: 200_000, PerBroker: 38_400, Needed: 8, Brokers: 9, MinBrokers: 8, MaxBrokers: 9,
+			Nodes: 18, StoredBytes: 1344, DiskUsable: 0.75, DiskBytes: 8.7e12,
+			DiskTotal: 18 * 8.7e12, AnonBytes: 80 << 20, CacheBytes: 2e9, DrainRate: 2e6, BacklogIdle: 0.5, BacklogBusy: 0.55,
+			OutageBacklog: 3.6e8, OutageBusy: 200},
 	}
 	c.Steps[7].Hold = true
 	return c
@@ -86,9 +97,11 @@ func TestPageOfEveryOutcome(t *testing.T) {
 		c    *results.Capacity
 		want []string
 	}{
-		"found":    {sampleSearch(), []string{"38,400/s", "CPU of the busiest broker was the bottleneck", "8.7", "extrapolated", `"1,200/s","4,800/s",`}},
-		"external": {changed(func(c *results.Capacity) { c.Profile.Kind = "external" }), []string{"including what others stored meanwhile"}},
-		"broken":   {&results.Capacity{}, []string{"aborted before any rate"}},
+		"found": {sampleSearch(),
+			[]string{"38,400/s", "CPU of the busiest broker was the bottleneck", "8.7", "extrapolated", `"1,200/s","4,800/s",`}},
+		"external": {changed(func(c *results.Capacity) { c.Profile.Kind = "external" }),
+			[]string{"including what others stored meanwhile"}},
+		"broken": {&results.Capacity{}, []string{"aborted before any rate"}},
 		"none": {changed(func(c *results.Capacity) {
 			c.Result = results.CapacityResult{End: "none", Missed: 1}
 			c.Plan = nil
@@ -146,7 +159,8 @@ func TestLimitedByConsumers(t *testing.T) {
 	t.Parallel()
 	const threshold = "rush.receive.p50 <= 200ms"
 	c := sampleSearch()
-	c.Latencies = append(c.Latencies, results.CapacityLatency{Threshold: threshold, Operation: results.OpReceive, Metric: "p50", Bound: 200_000})
+	c.Latencies = append(c.Latencies,
+		results.CapacityLatency{Threshold: threshold, Operation: results.OpReceive, Metric: "p50", Bound: 200_000})
 	c.Result.Missed = 76_800
 	c.Result.LowerBound = true
 	c.Plan.UpperBound = true

@@ -30,11 +30,13 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 	r := c.Resources[0]
 	switch r.Name {
 	case "refusals":
-		return l.Sprintf("The bottleneck was the broker, which rejected %s of the messages with %s.", locale.Percent(r.Used), locale.Clean(r.About))
+		return l.Sprintf("The bottleneck was the broker, which rejected %s of the messages with %s.", locale.Percent(r.Used),
+			locale.Clean(r.About))
 	case "generator":
 		return l.Sprintf("The bottleneck was the generator, not the target: it was %s late (p99).", locale.Micros(r.Used))
 	case "page cache":
-		return l.Sprintf("The bottleneck was the page cache: brokers read %s per second from disk to serve consumers.", locale.Bytes(int64(r.Used)))
+		return l.Sprintf("The bottleneck was the page cache: brokers read %s per second from disk to serve consumers.",
+			locale.Bytes(int64(r.Used)))
 	case "disk":
 		if r.Unit == "share" {
 			return l.Sprintf("The bottleneck was the disk: processes waited for it %s of the time.", locale.Percent(r.Used))
@@ -44,10 +46,12 @@ func describeBottleneck(l locale.Language, c *results.Capacity) string {
 			return l.Sprintf("The bottleneck was the CPU of the generator's machine: %s of %s cores were busy.",
 				locale.Decimal(r.Used), locale.Decimal(r.Limit))
 		}
-		return l.Sprintf("The bottleneck was the CPU of this machine, which nodes and generator share: %s of %s cores were busy, %s of them with nodes and generator.",
+		return l.Sprintf("The bottleneck was the CPU of this machine, which nodes and generator share: %s of %s cores were "+
+			"busy, %s of them with nodes and generator.",
 			locale.Decimal(r.Used), locale.Decimal(r.Limit), locale.Decimal(r.UsedByRun))
 	}
-	return l.Sprintf("%s was the bottleneck: %s of %s.", resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit), resourceCell(l, r.Limit, r.Unit))
+	return l.Sprintf("%s was the bottleneck: %s of %s.", resourceName(l, r.Name), resourceCell(l, r.Used, r.Unit),
+		resourceCell(l, r.Limit, r.Unit))
 }
 
 // describeMoreBrokers says in at most one sentence whether more brokers would help.
@@ -67,8 +71,10 @@ func describeMoreBrokers(l locale.Language, c *results.Capacity) []string {
 
 func resourceName(l locale.Language, name string) string {
 	names := map[string]string{
-		"refusals": l.Sprintf("Rejections by the broker"), "disk": l.Sprintf("Disk"), "page cache": l.Sprintf("Page cache, read from the disk"),
-		"broker CPU": l.Sprintf("CPU of the busiest broker"), "machine CPU": l.Sprintf("CPU of this machine"), "loopback": l.Sprintf("Loopback network"),
+		"refusals": l.Sprintf("Rejections by the broker"), "disk": l.Sprintf("Disk"),
+		"page cache": l.Sprintf("Page cache, read from the disk"),
+		"broker CPU": l.Sprintf("CPU of the busiest broker"), "machine CPU": l.Sprintf("CPU of this machine"),
+		"loopback":  l.Sprintf("Loopback network"),
 		"generator": l.Sprintf("Generator, lateness (p99)"),
 	}
 	return cmp.Or(names[name], locale.Clean(name))
@@ -91,7 +97,11 @@ func resourceCell(l locale.Language, v float64, unit string) doc.Cell {
 }
 
 func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
-	t := doc.Table{Caption: l.Sprintf("At the limit"), TextColumns: 1, Head: l.Headings("Resource", "Used", "Limit", "Share", "Result")}
+	t := doc.Table{
+		Caption:     l.Sprintf("At the limit"),
+		TextColumns: 1,
+		Head:        l.Headings("Resource", "Used", "Limit", "Share", "Result"),
+	}
 	for _, r := range c.Resources {
 		limit := doc.NoValue
 		share := doc.NoValue
@@ -117,7 +127,8 @@ func resourcesSection(l locale.Language, c *results.Capacity) *doc.Section {
 		Title: l.Sprintf("Bottleneck"),
 		Brief: true,
 		Lead: []string{
-			l.Sprintf("Averages over the phase, in the run at the lowest rate that failed. A resource counts as exhausted at 90%% of its limit.")},
+			l.Sprintf("Averages over the phase, in the run at the lowest rate that failed. A resource counts as exhausted at " +
+				"90%% of its limit.")},
 	}
 	if c.Result.Missed == 0 && c.Result.Unmeasurable == 0 {
 		s.Lead = []string{l.Sprintf("Averages over the phase, in the run at the highest rate. No rate failed.")}
@@ -150,10 +161,13 @@ func planSection(l locale.Language, c *results.Capacity) *doc.Section {
 	if m := c.PlanStep(); m != nil && m.Use.BodyBytes > 0 {
 		size = l.Sprintf("messages of %s", locale.Bytes(int64(m.Use.BodyBytes)))
 	}
-	s.Caveats = []string{l.Sprintf("The plan is for %s, a replication factor of %d, and machines like this one. Its assumptions were not measured.",
+	s.Caveats = []string{l.Sprintf(
+		"The plan is for %s, a replication factor of %d, and machines like this one. Its assumptions were not measured.",
 		size, max(1, c.Replicas))}
 	if p.UpperBound {
-		s.Caveats = append(s.Caveats, l.Sprintf("The limit of the brokers was not reached, so fewer may suffice. Each of them would then need more disk and memory."))
+		s.Caveats = append(s.Caveats,
+			l.Sprintf("The limit of the brokers was not reached, so fewer may suffice. Each of them would then need more disk "+
+				"and memory."))
 	}
 	for _, one := range slices.Concat(planBrokers(l, c), planDisk(l, c), planMemory(l, c), planDrain(l, c)) {
 		s.Notes = append(s.Notes, one.note(l))
@@ -180,14 +194,16 @@ func planBrokers(l locale.Language, c *results.Capacity) []planItem {
 		name:     l.Sprintf("Master brokers"),
 		value:    formatNodes(l, p, 1),
 		measured: describeMeasurement(l, c),
-		formula: l.Sprintf("%s ÷ (%s per broker × %s) = %s, rounded up to %d, plus one spare", locale.Rate(p.Target), locale.Rate(p.PerBroker),
+		formula: l.Sprintf("%s ÷ (%s per broker × %s) = %s, rounded up to %d, plus one spare", locale.Rate(p.Target),
+			locale.Rate(p.PerBroker),
 			locale.Percent(1-c.Inputs.Headroom), locale.Decimal(p.Target/usable), p.Needed),
 	}
 	if p.MinBrokers < p.MaxBrokers {
 		one.value += l.Sprintf("; sizes and times are for %d", p.Brokers)
 	}
 	if p.Needed > c.Brokers {
-		one.extrapolated = l.Sprintf("each of %d brokers handles as much as each of the %d measured, with consumers and disks in proportion", p.Needed, max(1, c.Brokers))
+		one.extrapolated = l.Sprintf("each of %d brokers handles as much as each of the %d measured, with consumers and "+
+			"disks in proportion", p.Needed, max(1, c.Brokers))
 	}
 	if c.Replicas <= 1 {
 		return []planItem{one}
@@ -215,7 +231,8 @@ func planDisk(l locale.Language, c *results.Capacity) []planItem {
 	stored := l.Sprintf("run %s: the commit log grew by %s per message; consume queue and index take the rest", locale.Clean(m.Dir),
 		locale.Bytes(int64(m.Use.StoredBytes)))
 	if c.Profile.Kind == "external" { // the commit log also has other users' messages
-		stored = l.Sprintf("run %s: the commit logs grew by %s for each message of this run, including what others stored meanwhile; less may be enough",
+		stored = l.Sprintf(
+			"run %s: the commit logs grew by %s for each message of this run, including what others stored meanwhile; less may be enough",
 			locale.Clean(m.Dir), locale.Bytes(int64(m.Use.StoredBytes)))
 	}
 	all := l.Sprintf("the rate is constant over the retention period")
@@ -270,7 +287,8 @@ func planDrain(l locale.Language, c *results.Capacity) (all []planItem) {
 		name:     l.Sprintf("Rate at which a backlog drains"),
 		value:    speed,
 		measured: from,
-		formula: l.Sprintf("%s deliveries per second ÷ %s per message ÷ %s × %s", locale.Count(int64(d.Rate)), locale.Decimal(d.PerMessage),
+		formula: l.Sprintf("%s deliveries per second ÷ %s per message ÷ %s × %s", locale.Count(int64(d.Rate)),
+			locale.Decimal(d.PerMessage),
 			l.Plural(int64(max(1, c.Brokers)), "broker"), l.Plural(int64(p.Needed), "broker")),
 	}}
 	if p.Needed > c.Brokers {

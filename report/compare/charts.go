@@ -61,7 +61,8 @@ func (c *Comparison) runsChart() *chart.Chart {
 	if len(framed.Points) > 0 {
 		lines = append(lines, framed)
 	}
-	return present.RunsChart(c.l, "compare-runs", c.l.Sprintf("%s of every run, in chronological order", locale.Clean(m.Name)), m, lines)
+	return present.RunsChart(c.l, "compare-runs",
+		c.l.Sprintf("%s of every run, in chronological order", locale.Clean(m.Name)), m, lines)
 }
 
 // overlayChart draws one series for every run.

@@ -285,7 +285,8 @@ var brokerMetrics = []string{"p50", "p99", "rate", "errorRate"}
 
 // principalMetrics are the metrics of a phase that every format shows.
 var principalMetrics = []string{
-	"send.mean", "send.p50", "send.p95", "send.p99", "send.p99.9", "send.serviceTime.p99", "send.rate", "send.byteRate", "send.offeredRate",
+	"send.mean", "send.p50", "send.p95", "send.p99", "send.p99.9", "send.serviceTime.p99", "send.rate", "send.byteRate",
+	"send.offeredRate",
 	"send.errorRate", "receive.p50", "receive.p95", "receive.p99", "reply.p50", "reply.p99", "delivery.p99", "catchUp", "drainRate",
 }
 

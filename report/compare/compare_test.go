@@ -77,7 +77,9 @@ func TestUnboundedPercentileIsWorse(t *testing.T) {
 // A requested metric exists even if it is unbounded in every variant.
 func TestHeadlineUnboundedEverywhere(t *testing.T) {
 	t.Parallel()
-	recs := []*results.Record{testRun{"a", 1, 0, reporttest.FailHalfOfRush}.open(t), testRun{"b", 1, 1, reporttest.FailHalfOfRush}.open(t)}
+	recs := []*results.Record{
+		testRun{"a", 1, 0, reporttest.FailHalfOfRush}.open(t), testRun{"b", 1, 1, reporttest.FailHalfOfRush}.open(t),
+	}
 	c, err := New(recs, Options{Metric: "rush.send.p99"})
 	if err != nil {
 		t.Fatal(err)
@@ -90,7 +92,8 @@ func TestHeadlineUnboundedEverywhere(t *testing.T) {
 func fiveOfEach(t *testing.T) []*results.Record {
 	t.Helper()
 	var recs []*results.Record
-	for _, s := range alternatingRuns("go-single", "java-single", []float64{1, 1.1, 0.96, 1.02, 0.9}, []float64{2, 2.3, 1.8, 2.1, 1.9}) {
+	for _, s := range alternatingRuns("go-single", "java-single", []float64{1, 1.1, 0.96, 1.02, 0.9},
+		[]float64{2, 2.3, 1.8, 2.1, 1.9}) {
 		recs = append(recs, s.open(t))
 	}
 	return recs
@@ -133,7 +136,8 @@ func TestComparisonPage(t *testing.T) {
 			}
 		}
 		header, _, _ := strings.Cut(b.String(), "<main>")
-		if name == "two" && !(strings.Contains(header, "Send latency by percentile") && strings.Contains(header, "End-to-end latency by percentile")) {
+		if name == "two" &&
+			!(strings.Contains(header, "Send latency by percentile") && strings.Contains(header, "End-to-end latency by percentile")) {
 			t.Error("the page does not lead with the percentile curves")
 		}
 		if look := os.Getenv("REPORT_LOOK"); look != "" {
@@ -207,9 +211,12 @@ func TestResults(t *testing.T) {
 	}{
 		{"twice", alternatingRuns("go-single", "java-single", steady, slow), stats.Worse,
 			[]string{"java-single's rush.send.p99 is 1.9", "times that of go-single.", "▼ Worse", "2×"}},
-		{"half", alternatingRuns("java-single", "go-single", slow, steady), stats.Better, []string{"go-single's rush.send.p99 is 0.4", "▲ Better"}},
-		{"none", alternatingRuns("go-single", "other", steady, same), stats.NoDifference, []string{"No difference between other and go-single was shown in rush.send.p99; minimum detectable change"}},
-		{"one of each", alternatingRuns("go-single", "java-single", steady[:1], slow[:1]), stats.TooFew, []string{"one run of each", "too few runs"}},
+		{"half", alternatingRuns("java-single", "go-single", slow, steady), stats.Better,
+			[]string{"go-single's rush.send.p99 is 0.4", "▲ Better"}},
+		{"none", alternatingRuns("go-single", "other", steady, same), stats.NoDifference,
+			[]string{"No difference between other and go-single was shown in rush.send.p99; minimum detectable change"}},
+		{"one of each", alternatingRuns("go-single", "java-single", steady[:1], slow[:1]), stats.TooFew,
+			[]string{"one run of each", "too few runs"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -247,25 +254,36 @@ func TestCompareWarnings(t *testing.T) {
 		edit          func(*results.Run)
 	}{
 		{"workload", "The workloads differ (flashsale / other)", true, func(r *results.Run) { r.Workload.Name = "other" }},
-		{"text", "The workloads differ (5e5e5e5e5e5e / abababababab)", true, func(r *results.Run) { r.Workload.SHA256 = strings.Repeat("ab", 32) }},
+		{"text", "The workloads differ (5e5e5e5e5e5e / abababababab)", true, func(r *results.Run) {
+			r.Workload.SHA256 = strings.Repeat("ab", 32)
+		}},
 		{"text beside a setting of the brokers", "The workloads differ (5e5e5e5e5e5e / abababababab)", true, func(r *results.Run) {
 			r.Workload.SHA256 = strings.Repeat("ab", 32)
 			r.Workload.Set = append(r.Workload.Set, "broker.flushDiskType=SYNC_FLUSH")
 		}},
-		{"files", "The workloads differ (aaaaaaaaaaaa / bbbbbbbbbbbb)", true, func(r *results.Run) { r.Workload.FilesSHA256 = strings.Repeat("b", 64) }},
+		{"files", "The workloads differ (aaaaaaaaaaaa / bbbbbbbbbbbb)", true, func(r *results.Run) {
+			r.Workload.FilesSHA256 = strings.Repeat("b", 64)
+		}},
 		{"files of an older run", "one run of each", false, func(r *results.Run) { r.Workload.FilesSHA256 = "" }},
-		{"faults", "The workloads differ (none / partition)", true, func(r *results.Run) { r.Workload.LeftOut = []string{"partition"} }},
-		{"generators", "The numbers of generators differ (1 / 2)", false, func(r *results.Run) { r.Generators = make([]results.GeneratorShare, 2) }},
+		{"faults", "The workloads differ (none / partition)", true, func(r *results.Run) {
+			r.Workload.LeftOut = []string{"partition"}
+		}},
+		{"generators", "The numbers of generators differ (1 / 2)", false, func(r *results.Run) {
+			r.Generators = make([]results.GeneratorShare, 2)
+		}},
 		{"seed", "The seeds differ (42 / 7)", true, func(r *results.Run) { r.Workload.Seed = 7 }},
 		{"machine", "The machines differ", true, func(r *results.Run) { r.Environment.Cores = 64 }},
 		{"limit of a container", "1.5 of 2 cores", true, func(r *results.Run) { r.Environment.CPULimit = 1.5 }},
 		{"driver", "The drivers differ (client-go / wire)", false, func(r *results.Run) { r.Driver = "wire" }},
 		{"filesystem", "The filesystems", false, func(r *results.Run) { r.Environment.Filesystem = "tmpfs" }},
 		{"version", "The versions of rmqbench differ", false, func(r *results.Run) { r.Tool.Version = "v9" }},
-		{"setting", "The setting flushDiskType differs (ASYNC_FLUSH / SYNC_FLUSH)", false, func(r *results.Run) { r.Profile.Settings["flushDiskType"] = "SYNC_FLUSH" }},
-		{"setting that was not taken", "The brokers ignored a setting: readAheadCacheSize is 64 instead of much.", false, func(r *results.Run) {
-			r.Profile.Ignored = []results.IgnoredSetting{{Key: "readAheadCacheSize", Requested: "much", Effective: "64"}}
+		{"setting", "The setting flushDiskType differs (ASYNC_FLUSH / SYNC_FLUSH)", false, func(r *results.Run) {
+			r.Profile.Settings["flushDiskType"] = "SYNC_FLUSH"
 		}},
+		{"setting that was not taken", "The brokers ignored a setting: readAheadCacheSize is 64 instead of much.", false,
+			func(r *results.Run) {
+				r.Profile.Ignored = []results.IgnoredSetting{{Key: "readAheadCacheSize", Requested: "much", Effective: "64"}}
+			}},
 		{"invalid", "Invalid measurements: 1 of 1 runs of java. They are included", false, func(r *results.Run) {
 			r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"too late"}}
 		}},
@@ -303,11 +321,13 @@ func TestInvalidInput(t *testing.T) {
 	}
 	unpacked := *rec
 	unpacked.Dir = t.TempDir()
-	if _, err := New([]*results.Record{rec, &unpacked}, Options{}); !errors.Is(err, ErrNotComparable) || !strings.Contains(err.Error(), "given twice") {
+	if _, err := New([]*results.Record{rec, &unpacked}, Options{}); !errors.Is(err, ErrNotComparable) ||
+		!strings.Contains(err.Error(), "given twice") {
 		t.Errorf("same run twice: %v", err)
 	}
 	other := testRun{"java", 1, 1, nil}.open(t)
-	if _, err := New([]*results.Record{rec, other}, Options{Metric: "rsh.send.p99"}); !errors.Is(err, ErrNoMetric) || !strings.Contains(err.Error(), "rush.send.p99") {
+	if _, err := New([]*results.Record{rec, other}, Options{Metric: "rsh.send.p99"}); !errors.Is(err, ErrNoMetric) ||
+		!strings.Contains(err.Error(), "rush.send.p99") {
 		t.Errorf("a metric that is not there: %v", err)
 	}
 	calm := testRun{"java", 1, 2, func(r *results.Run) { r.Phases = r.Phases[:2] }}.open(t)
@@ -362,12 +382,15 @@ func TestNoiseFloor(t *testing.T) {
 		t.Errorf("sides: %s", got)
 	}
 	text := c.Text(tty.Options{Width: 100})
-	for _, want := range []string{"Noise floor", "With 4 runs per variant, the minimum detectable change in rush.send.p99", "Detectable", "= as expected"} {
+	for _, want := range []string{
+		"Noise floor", "With 4 runs per variant, the minimum detectable change in rush.send.p99", "Detectable", "= as expected",
+	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	recs = append(recs, testRun{"go", 1, 8, nil}.open(t), testRun{"go", 1, 9, func(r *results.Run) { r.Phases[2].Operations[0].Latency.P99 = nil }}.open(t))
+	recs = append(recs, testRun{"go", 1, 8, nil}.open(t),
+		testRun{"go", 1, 9, func(r *results.Run) { r.Phases[2].Operations[0].Latency.P99 = nil }}.open(t))
 	c, err = New(recs, Options{NoiseFloor: true, Metric: "rush.send.p99"})
 	if err != nil || !strings.Contains(c.Conclusion(), "With 4 runs per variant, no difference in rush.send.p99 can be detected") {
 		t.Errorf("one run lacks the metric: %v", err)
@@ -403,7 +426,8 @@ func TestNamesWithJavaSettings(t *testing.T) {
 			r.Workload.Set = set
 		}}
 	}
-	c := compareRuns(t, variant("go", 0), variant("java", 1, "java.heap=1g", "java.version=4.9.7"), variant("java", 2, "java.heap=1g", "java.version=5.5.0"))
+	c := compareRuns(t, variant("go", 0), variant("java", 1, "java.heap=1g", "java.version=4.9.7"),
+		variant("java", 2, "java.heap=1g", "java.version=5.5.0"))
 	for i, want := range []string{"go", "java 4.9.7", "java 5.5.0"} {
 		if got := c.variants[i].label; got != want {
 			t.Errorf("label %q, want %q", got, want)
@@ -432,12 +456,15 @@ func TestNamesOfSettings(t *testing.T) {
 		testRun{"go", 1, 0, func(r *results.Run) { r.Workload.Set = nil }}.open(t),
 		testRun{"go", 2, 2, func(r *results.Run) { r.Workload.Set = []string{"broker.storePathRootDir=@team/*x*"} }}.open(t),
 	}
-	for l, want := range map[locale.Language]string{locale.English: "storePathRootDir=default", locale.Chinese: "storePathRootDir=默认"} {
+	for l, want := range map[locale.Language]string{
+		locale.English: "storePathRootDir=default", locale.Chinese: "storePathRootDir=默认",
+	} {
 		c, err := New(recs, Options{Lang: l})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if text := c.Markdown(); c.variants[0].label != want || strings.Contains(text, "@team") || strings.Contains(text, "*x*") || !strings.Contains(text, want) {
+		if text := c.Markdown(); c.variants[0].label != want || strings.Contains(text, "@team") ||
+			strings.Contains(text, "*x*") || !strings.Contains(text, want) {
 			t.Errorf("no %q, or markup, in\n%s", want, text)
 		}
 	}
@@ -477,7 +504,8 @@ func TestMatrix(t *testing.T) {
 	checkAgainstFirst(t, c)
 	table = c.matrix(m, rows, column)
 	last := table.Rows[3]
-	if last.Cells[3].Text != locale.None || last.Cells[3].Heat != 0 || table.Rows[0].Cells[2].Heat != 1 || !strings.HasPrefix(table.Rows[0].Cells[2].Text, "▲ ") {
+	if last.Cells[3].Text != locale.None || last.Cells[3].Heat != 0 || table.Rows[0].Cells[2].Heat != 1 ||
+		!strings.HasPrefix(table.Rows[0].Cells[2].Text, "▲ ") {
 		t.Errorf("cells %v", table.Rows)
 	}
 	c.variants[1].values[m.Name] = c.variants[0].values[m.Name]
@@ -491,7 +519,8 @@ func TestMatrix(t *testing.T) {
 		t.Errorf("cells that do not differ are marked: %v", same)
 	}
 	lines := strings.Split(strings.TrimSpace(c.CSV()), "\n")
-	if !strings.HasPrefix(lines[0], "side,Target,size,flushDiskType,metric,phase,unit,better,runs,median,") || strings.Count(c.CSV(), "rush.send.p50,") != 7 {
+	if !strings.HasPrefix(lines[0], "side,Target,size,flushDiskType,metric,phase,unit,better,runs,median,") ||
+		strings.Count(c.CSV(), "rush.send.p50,") != 7 {
 		t.Errorf("CSV: %s", lines[0])
 	}
 }
@@ -507,7 +536,8 @@ func checkAgainstFirst(t *testing.T, c *Comparison) {
 	for _, table := range v.Sections[i].Tables {
 		for _, r := range table.Rows {
 			line := strings.Join(r.Texts(), "|")
-			if table.Collapsed && strings.HasPrefix(line, "Send p50 ↓|java 1KiB ASYNC_FLUSH|4.09 ms|5") && strings.HasSuffix(line, ")|▼ worse") {
+			if table.Collapsed && strings.HasPrefix(line, "Send p50 ↓|java 1KiB ASYNC_FLUSH|4.09 ms|5") &&
+				strings.HasSuffix(line, ")|▼ worse") {
 				return
 			}
 		}
@@ -529,8 +559,10 @@ func TestMetricLabels(t *testing.T) {
 		"rush: send p50, broker.a":   of(results.Operation{Name: results.OpSend, Broker: "broker.a"}, "p50"),
 		"rush: share not received":   of(results.Operation{Name: results.OpReceive}, "errorRate"),
 		"rush: time to catch up":     {Name: "rush.catchUp", Phase: "rush", Suffix: "catchUp"},
-		"Messages lost":              {Name: "lost"}, "kill: new producers wait": {Name: "kill.server"}, "kill of disk: producers wait": {Name: "kill-of-disk.client"},
-		"fullDisk: new producers wait": {Name: "fullDisk.server"}, "CPU of the nodes per message": {Name: "nodes.cpuPerMessage"}, "": {}, "a.b.c": {Name: "a.b.c"},
+		"Messages lost":              {Name: "lost"}, "kill: new producers wait": {Name: "kill.server"},
+		"kill of disk: producers wait": {Name: "kill-of-disk.client"},
+		"fullDisk: new producers wait": {Name: "fullDisk.server"},
+		"CPU of the nodes per message": {Name: "nodes.cpuPerMessage"}, "": {}, "a.b.c": {Name: "a.b.c"},
 	} {
 		if got := locale.MetricLabel(locale.English, m); got != want {
 			t.Errorf("%s is %q, want %q", m.Name, got, want)
@@ -604,7 +636,8 @@ func TestUnreceivedMessagesAreShown(t *testing.T) {
 		}})
 	}
 	text := compareRuns(t, variants...).Text(tty.Options{Width: 160})
-	if rows := regexp.MustCompile(`(?m)^ *Share not received ↓ +0% +75.*▼ worse$`).FindAllString(text, -1); len(rows) != 1 || strings.Count(text, "Share not received") != 1 {
+	if rows := regexp.MustCompile(`(?m)^ *Share not received ↓ +0% +75.*▼ worse$`).FindAllString(text, -1); len(rows) != 1 ||
+		strings.Count(text, "Share not received") != 1 {
 		t.Errorf("%q in\n%s", rows, text)
 	}
 }
@@ -646,7 +679,10 @@ func TestRatioOfOneRun(t *testing.T) {
 		t.Errorf("a ratio to nothing is %q", got)
 	}
 	table := compareRuns(t, testRun{"a", 1, 0, reporttest.FailHalfOfRush}, testRun{"b", 1, 1, nil}).CSV()
-	for _, want := range []string{`rush\.send\.p50,rush,us,lower,1,[\d.]+,[\d.]+,,,1,`, `rush\.send\.p99,rush,us,lower,1,[\d.]+,,,,1,`} { // p99 of a is unbounded
+	// p99 of a is unbounded
+	for _, want := range []string{
+		`rush\.send\.p50,rush,us,lower,1,[\d.]+,[\d.]+,,,1,`, `rush\.send\.p99,rush,us,lower,1,[\d.]+,,,,1,`,
+	} {
 		if !regexp.MustCompile("(?m)^b,b," + want + "too few runs,").MatchString(table) {
 			t.Errorf("no %s in\n%s", want, table)
 		}
@@ -661,7 +697,8 @@ func TestLossesOverrideSpeed(t *testing.T) {
 	for i := range 5 {
 		variants = append(variants, testRun{"a", 2, 2 * i, nil}, testRun{"b", 1, 2*i + 1, nil})
 	}
-	if text := compareRuns(t, variants...).Markdown(); !strings.Contains(text, "**▲ Better**") || strings.Contains(text, "The threshold") {
+	if text := compareRuns(t, variants...).Markdown(); !strings.Contains(text, "**▲ Better**") ||
+		strings.Contains(text, "The threshold") {
 		t.Fatalf("without a loss: %s", text)
 	}
 	variants[3].edit = func(r *results.Run) {
@@ -670,11 +707,14 @@ func TestLossesOverrideSpeed(t *testing.T) {
 		r.Thresholds = []results.Threshold{{Expression: "lost == 0", Actual: "1526"}, {Expression: "acked > 1", Passed: true}}
 	}
 	c := compareRuns(t, variants...)
-	const harm = "Acknowledged messages were lost: 1,526 in 1 of 5 runs of b. Messages arrived corrupt: 2 in 1 of 5 runs of b. Checks failed in 1 of 5 runs of b. b's rush.send.p99 is 0."
+	const harm = "Acknowledged messages were lost: 1,526 in 1 of 5 runs of b. Messages arrived corrupt: 2 in 1 of 5 runs " +
+		"of b. Checks failed in 1 of 5 runs of b. b's rush.send.p99 is 0."
 	if !strings.HasPrefix(c.Conclusion(), harm) {
 		t.Errorf("the answer: %s", c.Conclusion())
 	}
-	for _, want := range []string{"**✗ Messages lost** – " + harm, "| ✗ failed | lost == 0 | 1 of 5 runs of b |", "| b-3 | FAIL, 1,526 lost |"} {
+	for _, want := range []string{
+		"**✗ Messages lost** – " + harm, "| ✗ failed | lost == 0 | 1 of 5 runs of b |", "| b-3 | FAIL, 1,526 lost |",
+	} {
 		if !strings.Contains(c.Markdown(), want) {
 			t.Errorf("no %q in %s", want, c.Markdown())
 		}
@@ -736,11 +776,13 @@ func TestCompareText(t *testing.T) {
 	two := compareRuns(t, testRun{"go-single", 1, 0, nil}, testRun{"java-single", 2, 5, func(r *results.Run) { r.Driver = "wire" }})
 	reporttest.Golden(t, "compare-two.txt", two.Text(tty.Options{}))
 	reporttest.Golden(t, "summary-two.txt", two.Summary(tty.Options{}, "", "Comparison: x"))
-	if text := two.Summary(tty.Options{Width: 45}, results.ResultFail); !strings.HasPrefix(text, "FAIL  Too few runs: ") || strings.Count(text, "\n") > 30 {
+	if text := two.Summary(tty.Options{Width: 45}, results.ResultFail); !strings.HasPrefix(text, "FAIL  Too few runs: ") ||
+		strings.Count(text, "\n") > 30 {
 		t.Errorf("with the verdict of its runs:\n%s", text)
 	}
 	reporttest.Golden(t, "compare-two.md", two.Markdown())
-	many := compareRuns(t, testRun{"go", 1, 0, nil}, testRun{"java", 2, 1, nil}, testRun{"go", 1.2, 2, nil}, testRun{"java", 2.2, 3, nil})
+	many := compareRuns(t, testRun{"go", 1, 0, nil}, testRun{"java", 2, 1, nil}, testRun{"go", 1.2, 2, nil},
+		testRun{"java", 2.2, 3, nil})
 	reporttest.Golden(t, "compare-groups.txt", many.Text(tty.Options{Width: 100}))
 }
 
@@ -788,16 +830,19 @@ func TestSystems(t *testing.T) {
 			r.Profile.System = system
 			r.Driver = system + "-driver"
 			r.Profile.Durability = &results.Durability{Level: level, Settings: map[string]string{"acks": "all"}}
-			r.Verdict.AddReasons(i18n.Coded("driver.inClient", "%s does not offer %s in the server, so the client does that work", system, "x"))
+			r.Verdict.AddReasons(i18n.Coded("driver.inClient",
+				"%s does not offer %s in the server, so the client does that work", system, "x"))
 		}
 	}
 	for level, unequal := range map[string]bool{"memory": false, "fsync": true, "": true} {
-		c := compareRuns(t, testRun{"go", 1, 0, nil}, testRun{"k", 2, 1, peer("kafka", "memory")}, testRun{"a", 3, 2, peer("artemis", level)})
+		c := compareRuns(t, testRun{"go", 1, 0, nil}, testRun{"k", 2, 1, peer("kafka", "memory")},
+			testRun{"a", 3, 2, peer("artemis", level)})
 		v := c.document()
 		if strings.Contains(v.Sentence, "The promises are unequal: durability is memory (go and k) and ") != unequal {
 			t.Errorf("%q: %s", level, v.Sentence)
 		}
-		if text := c.Markdown(); strings.Contains(text, "Matrix") || !strings.Contains(text, "acks=all") || !strings.Contains(text, "afka does not offer x") {
+		if text := c.Markdown(); strings.Contains(text, "Matrix") || !strings.Contains(text, "acks=all") ||
+			!strings.Contains(text, "afka does not offer x") {
 			t.Errorf("%q: %s", level, text)
 		}
 	}
@@ -831,7 +876,8 @@ func TestFailedRunIsNotDropped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text := c.Markdown(); c.Result() != results.ResultFail || !strings.Contains(text, "**✗ FAIL** – Checks failed in 1 of 6 runs of b.") {
+	if text := c.Markdown(); c.Result() != results.ResultFail ||
+		!strings.Contains(text, "**✗ FAIL** – Checks failed in 1 of 6 runs of b.") {
 		t.Errorf("%s:\n%s", c.Result(), text)
 	}
 	for _, d := range c.Differences() {

@@ -51,7 +51,8 @@ func (c *Comparison) Summary(o tty.Options, result results.Result, footer ...str
 	}
 	var worse []string
 	for _, diff := range c.Differences() {
-		if name := locale.Clean(diff.Metric.Name); diff.Result == stats.Worse && isPrincipal(diff.Metric) && !slices.Contains(worse, name) {
+		if name := locale.Clean(diff.Metric.Name); diff.Result == stats.Worse && isPrincipal(diff.Metric) &&
+			!slices.Contains(worse, name) {
 			worse = append(worse, name)
 		}
 	}
@@ -155,5 +156,6 @@ func (c *Comparison) plotPercentiles(d *doc.Digest) {
 		legend = append(legend, plotMarks[i:i+1]+" "+s.label)
 	}
 	d.Block(c.l.Sprintf("Plots"), true)
-	d.Lines(doc.Essential, append(lines, tty.Wrap(c.l.Sprintf("%s · * several", strings.Join(legend, " · ")), d.Options.Columns())...)...)
+	d.Lines(doc.Essential,
+		append(lines, tty.Wrap(c.l.Sprintf("%s · * several", strings.Join(legend, " · ")), d.Options.Columns())...)...)
 }

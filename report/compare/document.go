@@ -136,7 +136,8 @@ func (c *Comparison) metricConclusion() (mark, word, sentence string) {
 		return c.extremesConclusion(m)
 	}
 	d := c.difference(c.variants[1], m)
-	return present.ResultMarks[d.Result], locale.Capitalize(present.ResultText(c.l, d.Result)), describeDifference(c.l, c.variants[0].label, d)
+	return present.ResultMarks[d.Result], locale.Capitalize(present.ResultText(c.l, d.Result)), describeDifference(c.l,
+		c.variants[0].label, d)
 }
 
 // describeDifference returns a sentence such as "java-single's rush.send.p99 is 2.1–2.6 times that of
@@ -149,7 +150,8 @@ func describeDifference(l locale.Language, base string, d Difference) string {
 	case d.Result == stats.TooFew && d.Base == d.Other:
 		return l.Sprintf("%s's %s is the same as that of %s, in too few runs to tell a difference from chance.", d.Variant, name, base)
 	case d.Result != stats.NoDifference && math.IsInf(d.Other, 1):
-		return l.Sprintf("%s has no %s, because %s; that of %s is %s.", d.Variant, name, locale.NoValueReason(l, d.Metric), base, baseValue)
+		return l.Sprintf("%s has no %s, because %s; that of %s is %s.", d.Variant, name, locale.NoValueReason(l, d.Metric),
+			base, baseValue)
 	case d.Result != stats.NoDifference && math.IsInf(d.Base, 1):
 		return l.Sprintf("%s has no %s, because %s; that of %s is %s.", base, name, locale.NoValueReason(l, d.Metric), d.Variant, value)
 	case d.Result == stats.TooFew && d.Base != 0:
@@ -162,7 +164,8 @@ func describeDifference(l locale.Language, base string, d Difference) string {
 		return l.Sprintf("%s's %s is %s times that of %s: the runs neither show a difference nor rule one out%s.", d.Variant, name,
 			formatInterval(d.Effect), base, describeDetectable(l, d.Detectable))
 	case d.Result == stats.NoDifference:
-		return l.Sprintf("No difference between %s and %s was shown in %s%s.", d.Variant, base, name, describeDetectable(l, d.Detectable))
+		return l.Sprintf("No difference between %s and %s was shown in %s%s.", d.Variant, base, name,
+			describeDetectable(l, d.Detectable))
 	case d.Base == 0 || d.Other == 0:
 		return l.Sprintf("%s's %s is %s, and that of %s is %s.", d.Variant, name, value, base, baseValue)
 	}
@@ -321,7 +324,8 @@ func (c *Comparison) isShown(m results.Metric) bool {
 // metricsInPhase returns the metrics of a phase ("" for the whole run) for which isShown equals wanted.
 func (c *Comparison) metricsInPhase(phase string, wanted bool) []results.Metric {
 	return slices.DeleteFunc(slices.Clone(c.metrics), func(m results.Metric) bool {
-		return m.Phase != phase || c.isShown(m) != wanted || (phase == "" && m.Name != "lost" && m.Name != c.opt.Metric && c.isAlwaysZero(m))
+		return m.Phase != phase || c.isShown(m) != wanted ||
+			(phase == "" && m.Name != "lost" && m.Name != c.opt.Metric && c.isAlwaysZero(m))
 	})
 }
 
@@ -341,7 +345,9 @@ func labelInPhase(l locale.Language, m results.Metric) string {
 }
 
 func (c *Comparison) explainRatios() string {
-	return c.l.Sprintf("Ratios are relative to %s, with their 95%% confidence interval, which needs four runs per variant. “Better” and “worse” require that the interval excludes 1, that the Mann-Whitney test is significant, and a change of at least %s. “=” means that the interval rules out such a change, “inconclusive” that it does not.",
+	return c.l.Sprintf("Ratios are relative to %s, with their 95%% confidence interval, which needs four runs per "+
+		"variant. “Better” and “worse” require that the interval excludes 1, that the Mann-Whitney test is significant, and "+
+		"a change of at least %s. “=” means that the interval rules out such a change, “inconclusive” that it does not.",
 		c.variants[0].label, locale.Percent(c.opt.MinEffect))
 }
 
@@ -352,7 +358,10 @@ func (c *Comparison) phasesSection() *doc.Section {
 		Brief:  true,
 		Charts: []string{"compare-p99", "compare-p50", "compare-rate", "compare-lag"},
 	}
-	s.Lead = []string{c.l.Sprintf("Medians over the runs. Latencies count from the intended time unless the name says otherwise. ↓ lower is better, ↑ higher is better.")}
+	s.Lead = []string{
+		c.l.Sprintf("Medians over the runs. Latencies count from the intended time unless the name says otherwise. ↓ lower " +
+			"is better, ↑ higher is better."),
+	}
 	if len(c.variants) < manyVariants {
 		s.Lead = append(s.Lead, c.explainRatios())
 	}
@@ -458,7 +467,8 @@ func (c *Comparison) otherMetricsSection() *doc.Section {
 	}
 	if n > 0 {
 		s.Caveats = []string{c.l.Sprintf(
-			"%s were compared on this page. Up to one in twenty will differ by chance alone, so trust a pattern, or a metric that you chose in advance, rather than a single surprise.",
+			"%s were compared on this page. Up to one in twenty will differ by chance alone, so trust a pattern, or a metric "+
+				"that you chose in advance, rather than a single surprise.",
 			c.l.Plural(int64(n), "metric"))}
 	}
 	return s.With()
@@ -474,11 +484,13 @@ func (c *Comparison) noiseFloorConclusion(m results.Metric) (mark, word, sentenc
 		return "?", c.l.Sprintf("Too few runs"), c.l.Sprintf("With %s per variant, no difference in %s can be detected, however large.",
 			c.l.Plural(int64(runs), "run"), locale.Clean(m.Name))
 	case !d.Result.Differs():
-		return "=", c.l.Sprintf("Noise floor"), c.l.Sprintf("With %d runs per variant, the minimum detectable change in %s on this machine is %s.",
-			runs, locale.Clean(m.Name), locale.Percent(d.Detectable))
+		return "=", c.l.Sprintf("Noise floor"),
+			c.l.Sprintf("With %d runs per variant, the minimum detectable change in %s on this machine is %s.",
+				runs, locale.Clean(m.Name), locale.Percent(d.Detectable))
 	}
 	return "≠", c.l.Sprintf("Unstable"),
-		c.l.Sprintf("The same target differs from itself in %s (%s times): the machine changed during the measurement. Use a quieter machine or longer runs.",
+		c.l.Sprintf("The same target differs from itself in %s (%s times): the machine changed during the measurement. Use "+
+			"a quieter machine or longer runs.",
 			locale.Clean(m.Name), formatInterval(d.Effect))
 }
 
@@ -516,7 +528,8 @@ func (c *Comparison) noiseFloorSection() *doc.Section {
 		t.AddIf(alarm, locale.MetricLabel(c.l, m), present.Median(c.l, m, slices.Concat(d.BaseRuns, d.Runs)), d.ratio(c.l),
 			from, doc.Prose(word))
 	}
-	lead := c.l.Sprintf("Both variants are the same target. “Detectable” is the smallest change that this number of runs detects with 80%% power. %d of %d metrics differ from themselves; up to one in twenty does so by chance.", alarms, len(t.Rows))
+	lead := c.l.Sprintf("Both variants are the same target. “Detectable” is the smallest change that this number of runs "+
+		"detects with 80%% power. %d of %d metrics differ from themselves; up to one in twenty does so by chance.", alarms, len(t.Rows))
 	return &doc.Section{ID: "floor", Title: c.l.Sprintf("Noise floor"), Brief: true, Caveats: []string{lead}, Tables: []doc.Table{t}}
 }
 
@@ -555,7 +568,8 @@ func (c *Comparison) csvLine(m results.Metric, s *variant) []string {
 	} else {
 		d := c.difference(s, m)
 		ratio, low, high := d.exportedRatio()
-		line = append(line, csvNumber(ratio), csvNumber(low), csvNumber(high), csvNumber(d.P), d.Result.String(), csvNumber(d.Detectable))
+		line = append(line, csvNumber(ratio), csvNumber(low), csvNumber(high), csvNumber(d.P), d.Result.String(),
+			csvNumber(d.Detectable))
 	}
 	values := present.Map(of, func(v float64) string { return strconv.FormatFloat(v, 'g', 10, 64) }) // may be +Inf
 	return append(line, strings.Join(values, " "))

@@ -38,7 +38,8 @@ func (c *Comparison) promisesSection() *doc.Section {
 		Title: c.l.Sprintf("Durability"),
 		Brief: true,
 		Lead: []string{c.l.Sprintf(
-			"An acknowledged message is on one node (memory), synced to the disk of one node (fsync), or on at least two nodes (replicated). " +
+			"An acknowledged message is on one node (memory), synced to the disk of one node (fsync), or on at least two nodes " +
+				"(replicated). " +
 				"--set durability=LEVEL requests the same of all targets.")},
 	}
 	t := doc.Table{
@@ -52,7 +53,8 @@ func (c *Comparison) promisesSection() *doc.Section {
 			continue
 		}
 		d := r.Profile.Durability
-		t.Add(s.label, present.System(r), locale.Clean(r.Driver), present.DurabilityLevel(c.l, d), doc.Prose(present.DurabilityReason(c.l, d)))
+		t.Add(s.label, present.System(r), locale.Clean(r.Driver), present.DurabilityLevel(c.l, d),
+			doc.Prose(present.DurabilityReason(c.l, d)))
 		for _, m := range r.Verdict.Messages() {
 			if text := firstSentence(c.l, m); m.Code == "driver.inClient" && !slices.Contains(section.Caveats, text) {
 				section.Caveats = append(section.Caveats, text)

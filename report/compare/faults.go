@@ -17,8 +17,10 @@ func faultGaps(l locale.Language) []faultGap {
 	return []faultGap{
 		{l.Sprintf("New producer"), results.GapServer}, {l.Sprintf("New consumer"), results.GapRead},
 		{l.Sprintf("Producers"), results.GapClient}, {l.Sprintf("Consumers"), results.GapConsume},
-		{l.Sprintf("… detect"), results.GapDetect}, {l.Sprintf("… elect"), results.GapElect}, {l.Sprintf("… switch"), results.GapSwitch},
-		{l.Sprintf("… publish"), results.GapPublish}, {l.Sprintf("… connect"), results.GapConnect}, {l.Sprintf("… learn"), results.GapLearn},
+		{l.Sprintf("… detect"), results.GapDetect}, {l.Sprintf("… elect"), results.GapElect}, {l.Sprintf("… switch"),
+			results.GapSwitch},
+		{l.Sprintf("… publish"), results.GapPublish}, {l.Sprintf("… connect"), results.GapConnect}, {l.Sprintf("… learn"),
+			results.GapLearn},
 		{l.Sprintf("… acknowledge"), results.GapAcknowledge},
 	}
 }
@@ -69,7 +71,9 @@ func (c *Comparison) faultsSection() *doc.Section {
 		Title: c.l.Sprintf("Faults"),
 		Brief: true,
 		Lead: []string{
-			c.l.Sprintf("The duration of the outage, as medians over the runs. A run with several faults of one kind counts with their median. The rows that begin with “…” are the parts of the producers' outage. New clients fetch the route and connect for every attempt, so their outage is due to the cluster alone.")},
+			c.l.Sprintf("The duration of the outage, as medians over the runs. A run with several faults of one kind counts " +
+				"with their median. The rows that begin with “…” are the parts of the producers' outage. New clients fetch the " +
+				"route and connect for every attempt, so their outage is due to the cluster alone.")},
 	}
 	for _, kind := range c.faultKinds() {
 		s.Tables = append(s.Tables, c.faultTable(kind))
@@ -109,7 +113,8 @@ func (c *Comparison) faultTable(kind string) doc.Table {
 		cells := []any{withDirection(c.l, row.name, gap.Better), present.Median(c.l, gap, base)}
 		for _, s := range c.variants[1:] {
 			other := s.gaps(kind, row.gap)
-			cells = append(cells, present.Median(c.l, gap, other), ratioCell(c.l, c.effect(base, other, gap.Better), len(base), len(other)))
+			cells = append(cells, present.Median(c.l, gap, other),
+				ratioCell(c.l, c.effect(base, other, gap.Better), len(base), len(other)))
 		}
 		t.Add(cells...)
 	}

@@ -14,7 +14,11 @@ import (
 // TestUnobservedGapIsNotZero: a fault without a consumers' gap has no value in a comparison.
 func TestUnobservedGapIsNotZero(t *testing.T) {
 	t.Parallel()
-	rec := &results.Record{Run: results.Run{Faults: []results.Fault{{Action: "kill", Steps: make([]results.FaultStep, 1), Gap: map[string]int64{results.GapClient: 5}}}}}
+	rec := &results.Record{
+		Run: results.Run{
+			Faults: []results.Fault{{Action: "kill", Steps: make([]results.FaultStep, 1), Gap: map[string]int64{results.GapClient: 5}}},
+		},
+	}
 	s := &variant{runs: []*timeline.Timeline{{Record: rec}}}
 	if part := s.gaps("", results.GapElect); len(part) != 0 {
 		t.Errorf("without probes the election took %v", part)
@@ -40,7 +44,8 @@ func TestGapThatDidNotEnd(t *testing.T) {
 	text := strings.Join(strings.Fields(report.Text(open, tty.Options{Width: 200})+c.Text(tty.Options{Width: 200})), " ")
 	for _, w := range []string{
 		"the producers were still not served after 14.9 s, when they last tried.", "≥ 14.9 s",
-		"java-controller has no kill.client, because clients were not served again; that of go-single is 14.9 s.", "Producers ↓ 14.9 s not over –",
+		"java-controller has no kill.client, because clients were not served again; that of go-single is 14.9 s.",
+		"Producers ↓ 14.9 s not over –",
 	} {
 		if !strings.Contains(text, w) {
 			t.Errorf("no %q in\n%s", w, text)
@@ -76,7 +81,10 @@ func TestCompareFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := strings.Join(strings.Fields(c.Faults(tty.Options{Width: 100})), " ")
-	for _, w := range []string{"kill master go-controller java-controller Ratio", "Faults 3 3", "New producer ↓ 30 ms 600 ms 20.0× Producers", "… learn ↓ 15.0 s 14.4 s", "Missing messages ↓ 0 –"} {
+	for _, w := range []string{
+		"kill master go-controller java-controller Ratio", "Faults 3 3", "New producer ↓ 30 ms 600 ms 20.0× Producers",
+		"… learn ↓ 15.0 s 14.4 s", "Missing messages ↓ 0 –",
+	} {
 		if !strings.Contains(text, w) {
 			t.Errorf("the comparison does not say %q:\n%s", w, text)
 		}
@@ -87,7 +95,8 @@ func TestCompareFaults(t *testing.T) {
 	if strings.Contains(text, "… elect") {
 		t.Errorf("a part that no fault had is compared:\n%s", text)
 	}
-	if c, err = New([]*results.Record{reporttest.Healthy().Open(t, "no faults"), reporttest.Healthy().Open(t, "no faults")}, Options{Force: true}); err != nil || c.Faults(tty.Options{}) != "" {
+	if c, err = New([]*results.Record{reporttest.Healthy().Open(t, "no faults"), reporttest.Healthy().Open(t, "no faults")},
+		Options{Force: true}); err != nil || c.Faults(tty.Options{}) != "" {
 		t.Errorf("runs without faults: %v, %q", err, c.Faults(tty.Options{}))
 	}
 }

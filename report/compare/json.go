@@ -36,7 +36,12 @@ type DifferenceData struct {
 
 // Data returns the conclusion and all differences. result is the verdict on the runs, and may be empty.
 func (c *Comparison) Data(result results.Result) Data {
-	out := Data{Result: result, Conclusion: c.Conclusion(), Warnings: append([]string{}, c.Warnings()...), Differences: []DifferenceData{}}
+	out := Data{
+		Result:      result,
+		Conclusion:  c.Conclusion(),
+		Warnings:    append([]string{}, c.Warnings()...),
+		Differences: []DifferenceData{},
+	}
 	out.Variants = present.Map(c.variants, labelOf)
 	for _, d := range c.Differences() {
 		ratio, low, high := d.exportedRatio()

@@ -34,9 +34,11 @@ func (c *Comparison) matrixSections() []*doc.Section {
 	if !ok {
 		return nil
 	}
-	lead := c.l.Sprintf("Medians over the runs of each cell. A darker cell is worse; the best of a table is marked ▲ and the worst ▼. In a table without colours no difference was shown, which does not prove that there is none.")
+	lead := c.l.Sprintf("Medians over the runs of each cell. A darker cell is worse; the best of a table is marked ▲ and " +
+		"the worst ▼. In a table without colours no difference was shown, which does not prove that there is none.")
 	if !c.enoughRuns {
-		lead = c.l.Sprintf("Medians over the runs of each cell. No cell is marked as better or worse, because a variant has too few runs to distinguish that from chance.")
+		lead = c.l.Sprintf("Medians over the runs of each cell. No cell is marked as better or worse, because a variant has " +
+			"too few runs to distinguish that from chance.")
 	}
 	first := doc.Section{ID: "matrix", Title: c.l.Sprintf("Matrix"), Brief: true, Lead: []string{lead}}
 	others := doc.Section{ID: "matrix-phases", Title: c.l.Sprintf("Matrix of the other phases")}

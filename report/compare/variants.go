@@ -44,7 +44,8 @@ func differingDimensions(l locale.Language, variants []*variant) []dimension {
 	var keys []string
 	for _, s := range variants {
 		for _, set := range s.runs[0].Run.Workload.Set {
-			if key, _, _ := strings.Cut(set, "="); key != "thresholds" && !slices.Contains(keys, key) { // thresholds do not change the load
+			// thresholds do not change the load
+			if key, _, _ := strings.Cut(set, "="); key != "thresholds" && !slices.Contains(keys, key) {
 				keys = append(keys, key)
 			}
 		}
@@ -65,7 +66,8 @@ func appliesTo(key string, s *variant) bool {
 	if key == "java.version" && r.Profile.System != "" { // beside RocketMQ, it is RocketMQ's
 		return settingOf(r, key) != unset
 	}
-	return !strings.HasPrefix(key, "java.") || r.Profile.Kind == "java" || r.Profile.Settings["java.rocketmq"] != "" || settingOf(r, key) != unset
+	return !strings.HasPrefix(key, "java.") || r.Profile.Kind == "java" || r.Profile.Settings["java.rocketmq"] != "" ||
+		settingOf(r, key) != unset
 }
 
 func versionOf(r *results.Run) string { return strings.TrimSpace(r.Tool.Version + " " + r.Tool.Commit) }
@@ -259,7 +261,9 @@ func (c *Comparison) splitRuns(all []*timeline.Timeline) error {
 // countedRuns returns the runs that contribute values. An incomplete run has truncated phases, so it counts
 // only if there is no complete run.
 func (s *variant) countedRuns() []*timeline.Timeline {
-	whole := slices.DeleteFunc(slices.Clone(s.runs), func(g *timeline.Timeline) bool { return g.Run.Verdict.Status == results.Incomplete })
+	whole := slices.DeleteFunc(slices.Clone(s.runs), func(g *timeline.Timeline) bool {
+		return g.Run.Verdict.Status == results.Incomplete
+	})
 	if len(whole) == 0 {
 		return s.runs
 	}

@@ -82,7 +82,8 @@ func warnDifferentLoads(l locale.Language, all []*results.Run) []string {
 	for i, r := range all {
 		w := &r.Workload
 		for _, o := range all[:i] {
-			if what, a, b := o.Workload.Diff(w); what != "" && o.Workload.Name == w.Name && slices.Equal(o.WorkloadSets(), r.WorkloadSets()) {
+			if what, a, b := o.Workload.Diff(w); what != "" && o.Workload.Name == w.Name &&
+				slices.Equal(o.WorkloadSets(), r.WorkloadSets()) {
 				return []string{l.Sprintf("%s (%s): %s.", l.Sprintf("The workloads differ"), locale.Clean(a)+" / "+locale.Clean(b),
 					l.Sprintf("the runs did not apply the same load"))}
 			}
@@ -93,7 +94,8 @@ func warnDifferentLoads(l locale.Language, all []*results.Run) []string {
 
 // Machine describes a machine. Runs are comparable only if their descriptions are equal.
 func Machine(e results.Environment) string {
-	return fmt.Sprintf("%s, %s, %s, %s", e.CPU, results.CoresOf(e.Cores, e.CPULimit), present.Memory(locale.English, e.MemoryBytes), e.Kernel)
+	return fmt.Sprintf("%s, %s, %s, %s", e.CPU, results.CoresOf(e.Cores, e.CPULimit),
+		present.Memory(locale.English, e.MemoryBytes), e.Kernel)
 }
 
 // warnIfDifferent returns a sentence when of is not the same for all runs.
@@ -112,7 +114,8 @@ func (c *Comparison) warnUnsoundRuns() []string {
 		n, why := s.countStatus(results.Incomplete)
 		switch {
 		case n == len(s.runs):
-			out = append(out, c.l.Sprintf("No run of %s finished: the results cover what was measured until they stopped.", s.label), firstSentence(c.l, why))
+			out = append(out, c.l.Sprintf("No run of %s finished: the results cover what was measured until they stopped.", s.label),
+				firstSentence(c.l, why))
 		case n > 0:
 			out = append(out, c.l.Sprintf("Aborted and excluded: %d of %d runs of %s.", n, len(s.runs), s.label), firstSentence(c.l, why))
 		}
@@ -157,11 +160,14 @@ func (c *Comparison) warnInvalidRuns() []string {
 	case 0:
 		return nil
 	case 1:
-		return append([]string{c.l.Sprintf("Invalid measurements: %d of %d runs of %s. They are included, so treat the conclusion with care.",
-			invalid, len(bad[0].runs), bad[0].label)}, reasons...)
+		return append(
+			[]string{c.l.Sprintf("Invalid measurements: %d of %d runs of %s. They are included, so treat the conclusion with care.",
+				invalid, len(bad[0].runs), bad[0].label)}, reasons...)
 	}
-	return append([]string{c.l.Sprintf("Invalid measurements: %d of %d runs, listed under “Runs”. They are included, so treat the conclusion with care.",
-		invalid, runs)}, reasons...)
+	return append(
+		[]string{c.l.Sprintf(
+			"Invalid measurements: %d of %d runs, listed under “Runs”. They are included, so treat the conclusion with care.",
+			invalid, runs)}, reasons...)
 }
 
 // saturatedCPU is the machine's CPU utilisation above which a run has waited for a CPU.
@@ -188,12 +194,16 @@ func (c *Comparison) warnFewRuns(runs int) []string {
 	c.enoughRuns = fewest >= enough
 	switch {
 	case runs == len(c.variants):
-		out = append(out, c.l.Sprintf("There is one run of each variant, so the ratios have no interval and prove little. Make %d interleaved runs of each.", enough))
+		out = append(out,
+			c.l.Sprintf("There is one run of each variant, so the ratios have no interval and prove little. Make %d "+
+				"interleaved runs of each.", enough))
 	case fewest < enough:
-		out = append(out, c.l.Sprintf("A variant has only %s: at least %d are needed to show a difference.", c.l.Plural(int64(fewest), "run"), enough))
+		out = append(out,
+			c.l.Sprintf("A variant has only %s: at least %d are needed to show a difference.", c.l.Plural(int64(fewest), "run"), enough))
 	}
 	if runs > len(c.variants) && !areInterleaved(c.variants) {
-		out = append(out, c.l.Sprintf("The runs of the variants were not interleaved, so a change of the machine between them appears as a difference."))
+		out = append(out,
+			c.l.Sprintf("The runs of the variants were not interleaved, so a change of the machine between them appears as a difference."))
 	}
 	return out
 }
@@ -217,7 +227,8 @@ func listDifferences(l locale.Language, all []*results.Run) []string {
 			l.Sprintf("flushing does not cost the same on each"), func(r *results.Run) string { return r.Environment.Filesystem }),
 		warnIfDifferent(l, all, l.Sprintf("The frequency governors differ"), l.Sprintf("the CPUs did not run equally fast"),
 			func(r *results.Run) string { return r.Environment.Governor }),
-		warnIfDifferent(l, all, l.Sprintf("The versions of rmqbench differ"), l.Sprintf("the measuring code is not the same"), versionOf),
+		warnIfDifferent(l, all, l.Sprintf("The versions of rmqbench differ"),
+			l.Sprintf("the measuring code is not the same"), versionOf),
 		warnIfDifferent(l, all, l.Sprintf("The numbers of generators differ"), l.Sprintf("so do the connections to the target"),
 			func(r *results.Run) string { return fmt.Sprint(r.GeneratorCount()) }),
 		warnIfDifferent(l, all, l.Sprintf("The generators had different numbers of threads (GOMAXPROCS)"),

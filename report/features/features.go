@@ -96,7 +96,8 @@ func evidenceTable(l locale.Language, t results.FeatureTarget) doc.Table {
 		tried := e.Outcome != results.NotOffered
 		acked := doc.Count(e.Acked).If(tried)
 		delivered := doc.Count(e.Delivered).If(tried)
-		table.AddIf(e.Outcome == results.Fails, l.Message(e.Feature), Cell(l, e), acked, delivered, doc.Prose(locale.Clean(l.Message(e.Evidence))))
+		table.AddIf(e.Outcome == results.Fails, l.Message(e.Feature), Cell(l, e), acked, delivered,
+			doc.Prose(locale.Clean(l.Message(e.Evidence))))
 	}
 	return table
 }

@@ -120,7 +120,8 @@ var cells = []struct {
 // median of one latency is.
 func classify(t *testing.T) (text string, failed [][4]float64) {
 	var b strings.Builder
-	b.WriteString("| Runs on either side | Spread between runs | No change | 5 % slower | 10 % slower | 20 % slower |\n|--:|--:|--:|--:|--:|--:|\n")
+	b.WriteString("| Runs on either side | Spread between runs | No change | 5 % slower | 10 % slower | 20 % slower |\n" +
+		"|--:|--:|--:|--:|--:|--:|\n")
 	for i, c := range cells {
 		s := newSimulation(t, uint64(i))
 		var row [4]float64

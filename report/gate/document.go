@@ -268,9 +268,11 @@ func (g *Gate) sections(everything bool) []doc.Section {
 		ID:    "how",
 		Title: g.l.Sprintf("How this is decided"),
 		Lead: []string{g.l.Sprintf(
-			"A change counts if it is at least %s, its confidence interval excludes “no change”, and a permutation test over all metrics together gives it a p-value below %s.",
+			"A change counts if it is at least %s, its confidence interval excludes “no change”, and a permutation test over "+
+				"all metrics together gives it a p-value below %s.",
 			locale.Percent(g.opt.MinEffect), locale.Percent(1-familyConfidence)),
-			g.l.Sprintf("The gate passes only if the 95%% interval of every metric rules out a regression of %s. A regression below the minimum detectable change may go unnoticed.",
+			g.l.Sprintf("The gate passes only if the 95%% interval of every metric rules out a regression of %s. A regression "+
+				"below the minimum detectable change may go unnoticed.",
 				locale.Percent(grossEffect(g.opt.MinEffect)))},
 	})
 	return all
@@ -281,7 +283,9 @@ func (g *Gate) sections(everything bool) []doc.Section {
 func (g *Gate) nonZeroMetrics() (metrics []metric, zeros []string) {
 	var names []string
 	for _, m := range g.metrics {
-		if m.effect.Result != stats.TooFew && !slices.ContainsFunc(slices.Concat(m.Numbers(), m.now), func(v float64) bool { return v != 0 }) {
+		if m.effect.Result != stats.TooFew && !slices.ContainsFunc(slices.Concat(m.Numbers(), m.now), func(v float64) bool {
+			return v != 0
+		}) {
 			names = append(names, locale.Clean(m.Name))
 			continue
 		}
@@ -308,7 +312,11 @@ func (g *Gate) result(m metric) string {
 }
 
 func (g *Gate) table(caption string, metrics []metric) doc.Table {
-	t := doc.Table{Caption: caption, TextColumns: 1, Head: g.l.Headings("Metric", "Before", "Now", "Change", "Interval", "Each run", "Result")}
+	t := doc.Table{
+		Caption:     caption,
+		TextColumns: 1,
+		Head:        g.l.Headings("Metric", "Before", "Now", "Change", "Interval", "Each run", "Result"),
+	}
 	for _, m := range metrics {
 		e := m.effect
 		of := definition(&m.BaselineMetric)
@@ -387,7 +395,8 @@ func (g *Gate) Summary() string {
 // inconclusiveReason says why the comparison with the baseline is inconclusive, and what to do.
 func (g *Gate) inconclusiveReason(l locale.Language) string {
 	names := present.Map(g.inconclusiveMetrics(), func(m metric) string { return locale.Clean(m.Name) })
-	return l.Sprintf("A regression cannot be ruled out in %s. Add runs, use a quieter machine, or raise --min-effect or the minEffect of these metrics in the baseline.",
+	return l.Sprintf("A regression cannot be ruled out in %s. Add runs, use a quieter machine, or raise --min-effect or "+
+		"the minEffect of these metrics in the baseline.",
 		present.AbridgedList(l, names))
 }
 
@@ -432,7 +441,8 @@ func describeThreshold(l locale.Language, t present.ThresholdSum) string {
 		return l.Sprintf("%s.", l.Message(t.Doubt()))
 	}
 
-	s := l.Sprintf("The threshold %s failed (%s): it was %s", locale.Clean(t.Expression), present.Blame(l, t.Threshold), l.Message(t.Message()))
+	s := l.Sprintf("The threshold %s failed (%s): it was %s", locale.Clean(t.Expression), present.Blame(l, t.Threshold),
+		l.Message(t.Message()))
 	if t.Runs > 1 {
 		return l.Sprintf("%s, and passed in %s of %s runs.", s, count(t.Passes), count(t.Runs))
 	}
@@ -447,9 +457,11 @@ func (m *metric) describe(l locale.Language) string {
 	is := present.MetricOrError(l, of, e.Other)
 	switch {
 	case m.vanished > 0:
-		return l.Sprintf("%s is worse than the baseline: it has no value in %d of %d runs; it was %s.", name, m.vanished, len(m.now), was)
+		return l.Sprintf("%s is worse than the baseline: it has no value in %d of %d runs; it was %s.", name, m.vanished,
+			len(m.now), was)
 	case math.IsInf(e.Other, 1):
-		return l.Sprintf("%s is worse than the baseline: it has no value, because %s; it was %s.", name, locale.NoValueReason(l, of), was)
+		return l.Sprintf("%s is worse than the baseline: it has no value, because %s; it was %s.", name,
+			locale.NoValueReason(l, of), was)
 	case math.IsInf(e.High, 1): // a change from zero has no ratio
 		return l.Sprintf("%s is worse than the baseline: %s, it was %s.", name, is, was)
 	}

@@ -225,7 +225,11 @@ func (g *Gate) judgeMetrics() {
 		g.metrics = append(g.metrics, metric{BaselineMetric: m, now: now, vanished: vanished})
 		all = append(all, stats.Metric{Base: m.Numbers(), Other: ranked, Better: m.Direction(), MinEffect: m.MinEffect})
 	}
-	effects := stats.CompareAll(all, stats.Options{MinEffect: g.opt.MinEffect, Confidence: familyConfidence, Seed: g.base.Workload.Seed})
+	effects := stats.CompareAll(all, stats.Options{
+		MinEffect:  g.opt.MinEffect,
+		Confidence: familyConfidence,
+		Seed:       g.base.Workload.Seed,
+	})
 	for i, e := range effects {
 		g.metrics[i].effect = e
 	}
@@ -298,7 +302,8 @@ func (g *Gate) checkRunCount() {
 		enough = i18n.Sprintf("the baseline also needs more runs")
 	}
 	g.blockers = append(g.blockers,
-		i18n.Sprintf("%s against %s of the baseline cannot show a regression, however large: %s.", countRuns(runs), count(base), enough))
+		i18n.Sprintf("%s against %s of the baseline cannot show a regression, however large: %s.", countRuns(runs),
+			count(base), enough))
 }
 
 func countRuns(n int) i18n.Message {

@@ -123,50 +123,83 @@ func TestGateDecides(t *testing.T) {
 		{"faster", seriesOfRuns(t, 6, 0.5, nil), base, Options{}, results.ResultPass, nil, "Better than the baseline"},
 		{"slower than is allowed here", seriesOfRuns(t, 6, 1.5, nil), base, Options{MinEffect: 0.9}, results.ResultPass, nil, ""},
 		{"thresholds alone", seriesOfRuns(t, 1, 9, nil), nil, Options{}, results.ResultPass, nil, "There was no baseline"},
-		{"one lost message in one run", seriesOfRuns(t, 6, 1, miss(0, 1)), nil, Options{}, results.ResultFail, nil, "The threshold lost == 0 failed"},
+		{"one lost message in one run", seriesOfRuns(t, 6, 1, miss(0, 1)), nil, Options{}, results.ResultFail, nil,
+			"The threshold lost == 0 failed"},
 		{"one slow run", seriesOfRuns(t, 6, 1, miss(1, 1)), nil, Options{}, results.ResultFail, nil, "passed in 5 of 6 runs"},
-		{"half of the runs slow", seriesOfRuns(t, 6, 1, miss(1, 3)), nil, Options{}, results.ResultFail, nil, "rush.send.p99 <= 50ms failed"},
-		{"one run", seriesOfRuns(t, 1, 9, nil), base, Options{}, results.ResultInconclusive, nil, "1 run against 6 of the baseline cannot show a regression, however large: make 4 runs"},
+		{"half of the runs slow", seriesOfRuns(t, 6, 1, miss(1, 3)), nil, Options{}, results.ResultFail, nil,
+			"rush.send.p99 <= 50ms failed"},
+		{"one run", seriesOfRuns(t, 1, 9, nil), base, Options{}, results.ResultInconclusive, nil,
+			"1 run against 6 of the baseline cannot show a regression, however large: make 4 runs"},
 		{"one run and a missed threshold", seriesOfRuns(t, 1, 9, miss(0, 1)), base, Options{}, results.ResultFail, nil, "lost == 0"},
-		{"a regression beside an invalid run", seriesOfRuns(t, 6, 9, status(results.Invalid, 1)), base, Options{}, results.ResultFail, nil, "is worse than the baseline"},
-		{"an unproven check is not spared", seriesOfRuns(t, 6, 1, both(miss(0, 1), open)), base, Options{Spare: 1}, results.ResultInconclusive, nil, "lost == 0 is not proven"},
-		{"an invalid run", seriesOfRuns(t, 6, 1, status(results.Invalid, 1)), base, Options{}, results.ResultInvalid, nil, "an invalid measurement: The generator was late"},
-		{"a lost message in an invalid run", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), miss(0, 1))), base, Options{}, results.ResultFail, nil, "The threshold lost == 0 failed"},
-		{"a lost message in a run that is spared", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), miss(0, 1))), nil, Options{Spare: 1}, results.ResultFail, nil, "passed in 5 of 6 runs"},
-		{"messages that an invalid run did not reach", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), both(miss(0, 1), open))), nil, Options{Spare: 1}, results.ResultPass, nil, "lost == 0"},
-		{"an invalid run, slow as it may be", seriesOfRuns(t, 1, 1, both(status(results.Invalid, 1), both(miss(0, 1), open))), nil, Options{}, results.ResultInvalid, nil, "an invalid measurement"},
-		{"a run given twice", slices.Concat(seriesOfRuns(t, 6, 1, nil), seriesOfRuns(t, 1, 1, nil)), base, Options{}, "", ErrDuplicateRun, "given twice"},
-		{"runs of one name", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.ID = "merged" }), base, Options{}, results.ResultPass, nil, "No regression was found."},
-		{"an incomplete run", seriesOfRuns(t, 6, 1, status(results.Incomplete, 1)), base, Options{}, results.ResultIncomplete, nil, "did not finish"},
+		{"a regression beside an invalid run", seriesOfRuns(t, 6, 9, status(results.Invalid, 1)), base, Options{},
+			results.ResultFail, nil, "is worse than the baseline"},
+		{"an unproven check is not spared", seriesOfRuns(t, 6, 1, both(miss(0, 1), open)), base, Options{Spare: 1},
+			results.ResultInconclusive, nil, "lost == 0 is not proven"},
+		{"an invalid run", seriesOfRuns(t, 6, 1, status(results.Invalid, 1)), base, Options{}, results.ResultInvalid, nil,
+			"an invalid measurement: The generator was late"},
+		{"a lost message in an invalid run", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), miss(0, 1))), base,
+			Options{}, results.ResultFail, nil, "The threshold lost == 0 failed"},
+		{"a lost message in a run that is spared", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), miss(0, 1))), nil,
+			Options{Spare: 1}, results.ResultFail, nil, "passed in 5 of 6 runs"},
+		{"messages that an invalid run did not reach", seriesOfRuns(t, 6, 1, both(status(results.Invalid, 1), both(miss(0, 1), open))),
+			nil, Options{Spare: 1}, results.ResultPass, nil, "lost == 0"},
+		{"an invalid run, slow as it may be", seriesOfRuns(t, 1, 1, both(status(results.Invalid, 1), both(miss(0, 1), open))),
+			nil, Options{}, results.ResultInvalid, nil, "an invalid measurement"},
+		{"a run given twice", slices.Concat(seriesOfRuns(t, 6, 1, nil), seriesOfRuns(t, 1, 1, nil)), base, Options{}, "",
+			ErrDuplicateRun, "given twice"},
+		{"runs of one name", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.ID = "merged" }), base, Options{},
+			results.ResultPass, nil, "No regression was found."},
+		{"an incomplete run", seriesOfRuns(t, 6, 1, status(results.Incomplete, 1)), base, Options{}, results.ResultIncomplete,
+			nil, "did not finish"},
 		{"a node that did not start", seriesOfRuns(t, 1, 1, func(_ int, r *results.Run) {
-			r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"broker-a ended; its last lines:\n    no room\n    bye"}}
+			r.Verdict = results.Verdict{
+				Status: results.Incomplete, Reasons: []string{"broker-a ended; its last lines:\n    no room\n    bye"},
+			}
 		}), nil, Options{}, results.ResultIncomplete, nil, "did not finish: broker-a ended; its last lines: no room bye."},
-		{"an invalid run that is spared", seriesOfRuns(t, 6, 1, status(results.Invalid, 1)), base, Options{Spare: 1}, results.ResultPass, nil, "The generator was late"},
-		{"a failure that ended its run", seriesOfRuns(t, 6, 1, both(status(results.Incomplete, 1), miss(0, 1))), base, Options{Spare: 1}, results.ResultFail, nil, "lost == 0 failed"},
-		{"another workload", seriesOfRuns(t, 6, 1, nil), &other, Options{}, "", ErrBaselineMismatch, "the workload: flashsale here, orders there"},
-		{"another trace", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Workload.FilesSHA256 = "b" }), base, Options{}, "", ErrBaselineMismatch, "the files that the workload reads: b here"},
-		{"a container with less", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Environment.CPULimit = 1.5 }), base, Options{}, "", ErrBaselineMismatch, "1.5 of "},
-		{"fewer faults", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Workload.LeftOut = []string{"partition"} }), base, Options{}, "", ErrBaselineMismatch, "the faults that were left out: partition here, none there"},
-		{"another workload, forced", seriesOfRuns(t, 6, 1, nil), &other, Options{Force: true}, results.ResultPass, nil, "The baseline does not match"},
-		{"a setting edited in the profile", seriesOfRuns(t, 6, 1, setting("flushDiskType", "SYNC_FLUSH")), base, Options{}, results.ResultPass, nil, "The setting flushDiskType is SYNC_FLUSH now, and was ASYNC_FLUSH."},
-		{"another port", seriesOfRuns(t, 6, 1, setting("broker-a.listenPort", "10911")), base, Options{}, results.ResultPass, nil, "No regression was found."},
-		{"a baseline without settings", seriesOfRuns(t, 6, 1, setting("flushDiskType", "SYNC_FLUSH")), &older, Options{}, results.ResultPass, nil, "No regression was found."},
+		{"an invalid run that is spared", seriesOfRuns(t, 6, 1, status(results.Invalid, 1)), base, Options{Spare: 1},
+			results.ResultPass, nil, "The generator was late"},
+		{"a failure that ended its run", seriesOfRuns(t, 6, 1, both(status(results.Incomplete, 1), miss(0, 1))), base,
+			Options{Spare: 1}, results.ResultFail, nil, "lost == 0 failed"},
+		{"another workload", seriesOfRuns(t, 6, 1, nil), &other, Options{}, "", ErrBaselineMismatch,
+			"the workload: flashsale here, orders there"},
+		{"another trace", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Workload.FilesSHA256 = "b" }), base,
+			Options{}, "", ErrBaselineMismatch, "the files that the workload reads: b here"},
+		{"a container with less", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Environment.CPULimit = 1.5 }), base,
+			Options{}, "", ErrBaselineMismatch, "1.5 of "},
+		{"fewer faults", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Workload.LeftOut = []string{"partition"} }),
+			base, Options{}, "", ErrBaselineMismatch, "the faults that were left out: partition here, none there"},
+		{"another workload, forced", seriesOfRuns(t, 6, 1, nil), &other, Options{Force: true}, results.ResultPass, nil,
+			"The baseline does not match"},
+		{"a setting edited in the profile", seriesOfRuns(t, 6, 1, setting("flushDiskType", "SYNC_FLUSH")), base, Options{},
+			results.ResultPass, nil, "The setting flushDiskType is SYNC_FLUSH now, and was ASYNC_FLUSH."},
+		{"another port", seriesOfRuns(t, 6, 1, setting("broker-a.listenPort", "10911")), base, Options{}, results.ResultPass,
+			nil, "No regression was found."},
+		{"a baseline without settings", seriesOfRuns(t, 6, 1, setting("flushDiskType", "SYNC_FLUSH")), &older, Options{},
+			results.ResultPass, nil, "No regression was found."},
 		{"a baseline of one run", seriesOfRuns(t, 6, 1, nil), &single, Options{}, "", ErrSmallBaseline, "--repeat 10"},
 		{"no run", nil, base, Options{}, "", ErrNoSamples, "no runs"},
-		{"no samples", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Phases = nil }), base, Options{}, "", ErrNoSamples, "after its warm-up"},
-		{"a metric that is gone", seriesOfRuns(t, 6, 1, quick), base, Options{}, results.ResultFail, nil, "is worse than the baseline: it has no value in 6 of 6 runs"},
-		{"a metric that two of six runs lack", seriesOfRuns(t, 6, 1, two), base, Options{}, results.ResultInconclusive, nil, "many of these runs lack: rush."},
-		{"a metric that is gone on another machine", seriesOfRuns(t, 6, 1, elsewhere), base, Options{Force: true}, results.ResultInconclusive, nil, "many of these runs lack: rush."},
-		{"no metric of another workload", seriesOfRuns(t, 6, 1, nil), &strange, Options{Force: true}, results.ResultInconclusive, nil, "many of these runs lack: pause.send.p99."},
-		{"two runs without a backlog", seriesOfRuns(t, 6, 1, behind(2)), drained, Options{}, results.ResultPass, nil, "No regression was found."},
+		{"no samples", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { r.Phases = nil }), base, Options{}, "",
+			ErrNoSamples, "after its warm-up"},
+		{"a metric that is gone", seriesOfRuns(t, 6, 1, quick), base, Options{}, results.ResultFail, nil,
+			"is worse than the baseline: it has no value in 6 of 6 runs"},
+		{"a metric that two of six runs lack", seriesOfRuns(t, 6, 1, two), base, Options{}, results.ResultInconclusive, nil,
+			"many of these runs lack: rush."},
+		{"a metric that is gone on another machine", seriesOfRuns(t, 6, 1, elsewhere), base, Options{Force: true},
+			results.ResultInconclusive, nil, "many of these runs lack: rush."},
+		{"no metric of another workload", seriesOfRuns(t, 6, 1, nil), &strange, Options{Force: true},
+			results.ResultInconclusive, nil, "many of these runs lack: pause.send.p99."},
+		{"two runs without a backlog", seriesOfRuns(t, 6, 1, behind(2)), drained, Options{}, results.ResultPass, nil,
+			"No regression was found."},
 		{"no backlog any more", seriesOfRuns(t, 6, 1, nil), drained, Options{}, results.ResultPass, nil, "Better than the baseline"},
-		{"no value any more", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { reporttest.FailHalfOfRush(r) }), base, Options{}, results.ResultFail, nil,
+		{"no value any more", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) { reporttest.FailHalfOfRush(r) }), base,
+			Options{}, results.ResultFail, nil,
 			"rush.send.p99 is worse than the baseline: it has no value, because too many messages had errors; it was 2.72 ms."},
 		{"errors where there were none", seriesOfRuns(t, 6, 1, func(_ int, r *results.Run) {
 			o := &r.Phases[2].Operations[0]
 			o.Errors = map[string]int64{"SYSTEM_BUSY": o.Planned / 50}
 		}), base, Options{}, results.ResultFail, nil, "rush.send.errorRate is worse than the baseline: 2%, it was 0%."},
-		{"a metric that is gone has no value", seriesOfRuns(t, 6, 1, quick), base, Options{}, results.ResultFail, nil, "| rush.send.p99 | 2.72 ms | – | – | – | ██████│       | ? not measured |"},
+		{"a metric that is gone has no value", seriesOfRuns(t, 6, 1, quick), base, Options{}, results.ResultFail, nil,
+			"| rush.send.p99 | 2.72 ms | – | – | – | ██████│       | ? not measured |"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -230,7 +263,8 @@ func checkJUnit(t *testing.T, g *Gate) {
 		}
 	}
 	if tests == 0 || file.Tests != tests || file.Failures != failures || file.Errors != errs {
-		t.Errorf("%d tests, %d failures and %d errors are announced as %d, %d and %d", tests, failures, errs, file.Tests, file.Failures, file.Errors)
+		t.Errorf("%d tests, %d failures and %d errors are announced as %d, %d and %d", tests, failures, errs, file.Tests,
+			file.Failures, file.Errors)
 	}
 	if (failures > 0) != (g.Result == results.ResultFail) || (errs+failures > 0) != (g.Result != results.ResultPass) {
 		t.Errorf("%d failures and %d errors for status %s", failures, errs, g.Result)
@@ -284,7 +318,8 @@ func TestBaselineDiff(t *testing.T) {
 		return &results.Baseline{Metrics: []results.BaselineMetric{{Name: "rush.send.p99", Unit: "us", Values: []*float64{v}}}}
 	}
 	text := BaselineDiff(of(nil), of(&seven), tty.Options{Width: 100})
-	if line := regexp.MustCompile(`rush\.send\.p99 .*`).FindString(text); !slices.Equal(strings.Fields(line)[:4], []string{"rush.send.p99", "–", "7", "µs"}) {
+	if line := regexp.MustCompile(`rush\.send\.p99 .*`).FindString(text); !slices.Equal(strings.Fields(line)[:4],
+		[]string{"rush.send.p99", "–", "7", "µs"}) {
 		t.Errorf("%q in %s", line, text)
 	}
 }
@@ -312,11 +347,13 @@ func TestGateNotes(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := g.Markdown()
-		if strings.Contains(text, "these same runs") != (i == 0) || strings.Contains(text, "filesystem is tmpfs now, and was ext4") != (i == 1) {
+		if strings.Contains(text, "these same runs") != (i == 0) ||
+			strings.Contains(text, "filesystem is tmpfs now, and was ext4") != (i == 1) {
 			t.Errorf("series %d: %s", i, text)
 		}
 	}
-	if text := BaselineDiff(base, results.NewBaseline(others[:2]), tty.Options{}); !strings.Contains(text, "It has 2 runs instead of 6") {
+	if text := BaselineDiff(base, results.NewBaseline(others[:2]), tty.Options{}); !strings.Contains(text,
+		"It has 2 runs instead of 6") {
 		t.Errorf("a smaller baseline: %s", text)
 	}
 }

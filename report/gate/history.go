@@ -106,7 +106,8 @@ func (h *History) groupRuns(recs []*results.Record) (groups [][]*results.Record)
 	slices.SortStableFunc(recs, func(a, b *results.Record) int {
 		return cmp.Or(a.Run.Started.Compare(b.Run.Started), strings.Compare(a.Run.ID, b.Run.ID))
 	})
-	recs = slices.CompactFunc(recs, func(a, b *results.Record) bool { return a.Run.Same(&b.Run) }) // a run may be named both directly and by its series
+	// a run may be named both directly and by its series
+	recs = slices.CompactFunc(recs, func(a, b *results.Record) bool { return a.Run.Same(&b.Run) })
 
 	var of []*results.Baseline // one for each group
 	for _, r := range recs {
@@ -180,7 +181,8 @@ func newSeries(recs []*results.Record, o HistoryOptions) *historySeries {
 		opt.Better = m.Direction()
 		breaks := stats.FindChangePoints(values, opt)
 		half := len(values) / 2
-		if len(breaks) == 0 && stats.Compare(values[:half], values[half:], stats.Options{MinEffect: o.MinEffect}).Result != stats.NoDifference {
+		if len(breaks) == 0 &&
+			stats.Compare(values[:half], values[half:], stats.Options{MinEffect: o.MinEffect}).Result != stats.NoDifference {
 			s.inconclusive = append(s.inconclusive, m.Name)
 		}
 		for _, b := range breaks {
@@ -221,7 +223,8 @@ func (h *History) JSON(w io.Writer) error {
 	for _, s := range h.series {
 		one := series{s.Baseline, []change{}, append([]string{}, s.inconclusive...)}
 		for _, c := range s.changes {
-			one.Changes = append(one.Changes, change{c.metric.Name, s.Runs[c.At].ID, c.At, present.Finite(c.Base), present.Finite(c.Other), c.isRegression()})
+			one.Changes = append(one.Changes,
+				change{c.metric.Name, s.Runs[c.At].ID, c.At, present.Finite(c.Base), present.Finite(c.Other), c.isRegression()})
 		}
 		out.Series = append(out.Series, one)
 	}
@@ -319,7 +322,9 @@ func (h *History) document() *doc.Document {
 		ID:    "how",
 		Title: h.l.Sprintf("How changes are found"),
 		Lead: []string{
-			h.l.Sprintf("A change point is a position in the series where the values before and after it differ more than they do in random permutations (E-divisive). A single bad run is not a change: at least four runs before it and four after it must show it.")},
+			h.l.Sprintf("A change point is a position in the series where the values before and after it differ more than they " +
+				"do in random permutations (E-divisive). A single bad run is not a change: at least four runs before it and four " +
+				"after it must show it.")},
 	})
 	return v
 }
@@ -339,7 +344,8 @@ func (h *History) title() string {
 }
 
 func (s *historySeries) name() string {
-	name := s.l.Sprintf("%s against %s with %s", locale.Clean(s.Workload.Name), locale.Clean(s.Target.Profile), locale.Clean(s.Target.Driver))
+	name := s.l.Sprintf("%s against %s with %s", locale.Clean(s.Workload.Name), locale.Clean(s.Target.Profile),
+		locale.Clean(s.Target.Driver))
 	if len(s.distinctions) > 0 {
 		name = s.l.Sprintf("%s: %s", name, strings.Join(s.distinctions, " "))
 	}
@@ -354,7 +360,9 @@ func (h *History) facts(runs int) []doc.Fact {
 	first := slices.MinFunc(starts, time.Time.Compare)
 	last := slices.MaxFunc(starts, time.Time.Compare)
 	const day = "2006-01-02 15:04"
-	return []doc.Fact{{h.l.Sprintf("Runs"), count(runs)}, {h.l.Sprintf("From"), first.UTC().Format(day)}, {h.l.Sprintf("To"), last.UTC().Format(day)}}
+	return []doc.Fact{
+		{h.l.Sprintf("Runs"), count(runs)}, {h.l.Sprintf("From"), first.UTC().Format(day)}, {h.l.Sprintf("To"), last.UTC().Format(day)},
+	}
 }
 
 func (c *historyChange) describe(s *historySeries) string {
@@ -395,7 +403,8 @@ func (s *historySeries) section(i int, several bool) doc.Section {
 		out.Caveats = append(out.Caveats, s.l.Sprintf("%s cannot show a change: with %s, at least %s are needed.",
 			s.l.Plural(int64(len(s.Runs)), "run"), s.l.Plural(int64(len(s.Metrics)), "metric"), count(s.minRuns)))
 	} else if len(s.inconclusive) > 0 {
-		out.Caveats = append(out.Caveats, s.l.Sprintf("Inconclusive, because a change cannot be ruled out: %s.", locale.Clean(s.l.List(s.inconclusive))))
+		out.Caveats = append(out.Caveats,
+			s.l.Sprintf("Inconclusive, because a change cannot be ruled out: %s.", locale.Clean(s.l.List(s.inconclusive))))
 	}
 	changes := doc.Table{
 		Caption:     s.l.Sprintf("Changes, newest first"),
@@ -407,8 +416,10 @@ func (s *historySeries) section(i int, several bool) doc.Section {
 		if c.isRegression() {
 			word = stats.Worse
 		}
-		changes.AddIf(c.isRegression(), formatRun(s.Runs[c.At]), locale.Clean(c.metric.Name), present.MetricOrError(s.l, definition(c.metric), c.Base),
-			present.MetricOrError(s.l, definition(c.metric), c.Other), describeChange(s.l, c.Effect), doc.Prose(present.ResultText(s.l, word)))
+		changes.AddIf(c.isRegression(), formatRun(s.Runs[c.At]), locale.Clean(c.metric.Name),
+			present.MetricOrError(s.l, definition(c.metric), c.Base),
+			present.MetricOrError(s.l, definition(c.metric), c.Other), describeChange(s.l, c.Effect),
+			doc.Prose(present.ResultText(s.l, word)))
 	}
 	metrics := s.table()
 	metrics.PageOnly = several && len(s.Runs) == 1

@@ -36,7 +36,8 @@ func TestHistory(t *testing.T) {
 		r.Verdict.Status = results.Invalid
 	})
 	slices.Reverse(recs) // directories need not be in chronological order
-	h, err := NewHistory(slices.Concat(other, recs, broken, recs[17:]), HistoryOptions{Unreadable: []i18n.Message{{Text: "Left out: x."}}})
+	h, err := NewHistory(slices.Concat(other, recs, broken, recs[17:]),
+		HistoryOptions{Unreadable: []i18n.Message{{Text: "Left out: x."}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +59,8 @@ func TestHistory(t *testing.T) {
 	if err := errors.Join(h.HTML(&page), h.JSON(&data)); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(data.String(), `"metric":"rush.send.p50","run":"run-10","index":10`) || !strings.Contains(data.String(), `"leftOut":["Left out: x."`) {
+	if !strings.Contains(data.String(), `"metric":"rush.send.p50","run":"run-10","index":10`) ||
+		!strings.Contains(data.String(), `"leftOut":["Left out: x."`) {
 		t.Errorf("the change is not in %s", data.String())
 	}
 	for _, want := range []string{">2025-11-11</text>", ">abcdef01</text>", ">flashsale against go-single with client-go</text>"} {
@@ -80,7 +82,8 @@ func TestHistory(t *testing.T) {
 	if !strings.Contains(page.String(), "所有序列都太短") {
 		t.Error("two runs say that nothing has changed")
 	}
-	if !strings.Contains(page.String(), "broken 无效，已排除。") || !strings.Contains(data.String(), `"broken is invalid and is excluded."`) {
+	if !strings.Contains(page.String(), "broken 无效，已排除。") ||
+		!strings.Contains(data.String(), `"broken is invalid and is excluded."`) {
 		t.Errorf("people do not read Chinese, or programs do: %s", data.String())
 	}
 	other[0].Run.Faults = []results.Fault{{Action: "kill", Gap: map[string]int64{results.GapServer: 60}}}
@@ -118,7 +121,8 @@ func TestHistoryNames(t *testing.T) {
 	for _, s := range h.series {
 		got = append(got, strings.TrimPrefix(s.name(), "flashsale against go-single with "))
 	}
-	if want := "client-go: sha256=5e5e5e5e5e5e|client-go: flushDiskType=SYNC_FLUSH|client-go: sha256=0123456789ab|wire"; strings.Join(got, "|") != want {
+	if want := "client-go: sha256=5e5e5e5e5e5e|client-go: flushDiskType=SYNC_FLUSH|client-go: sha256=0123456789ab|wire"; strings.Join(
+		got, "|") != want {
 		t.Errorf("got  %s\nwant %s", strings.Join(got, "|"), want)
 	}
 	if h, err = NewHistory(recs[:6], HistoryOptions{}); err != nil || strings.Count(h.Text(tty.Options{}), "Every metric") != 1 {
@@ -136,7 +140,8 @@ func TestNoisyHistoryIsInconclusive(t *testing.T) {
 		{reporttest.NoisyP99s, reporttest.SlowerP99s, "? Inconclusive"},
 		{reporttest.QuietP99s, []float64{-1, -1, -1, -1, -1, -1}, "rush.send.p99 is n/a (errors); it was 10 ms."},
 	} {
-		h, err := NewHistory(append(reporttest.RunsWithP99("a", 1, c.before...), reporttest.RunsWithP99("a", 2, c.after...)...), HistoryOptions{})
+		h, err := NewHistory(append(reporttest.RunsWithP99("a", 1, c.before...), reporttest.RunsWithP99("a", 2, c.after...)...),
+			HistoryOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -156,7 +161,8 @@ func TestHistoryLinksToRuns(t *testing.T) {
 	recs := reporttest.RunsWithP99("go", 0, 1000, 1100)
 	recs[0].Dir = filepath.Join(root, "a #1")
 	recs[1].Dir = filepath.Join(root, "gone")
-	if err := errors.Join(os.Mkdir(recs[0].Dir, 0o700), os.WriteFile(filepath.Join(recs[0].Dir, results.ReportFile), nil, 0o600)); err != nil {
+	if err := errors.Join(os.Mkdir(recs[0].Dir, 0o700),
+		os.WriteFile(filepath.Join(recs[0].Dir, results.ReportFile), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	h, err := NewHistory(recs, HistoryOptions{Dir: filepath.Join(root, "pages")})
@@ -168,7 +174,8 @@ func TestHistoryLinksToRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	const link = `<a href="../a%20%231/report.html">`
-	if page := b.String(); !strings.Contains(page, link+"<title>") || strings.Count(page, link) == strings.Count(page, link+"<title>") || strings.Contains(page, "gone/") {
+	if page := b.String(); !strings.Contains(page, link+"<title>") ||
+		strings.Count(page, link) == strings.Count(page, link+"<title>") || strings.Contains(page, "gone/") {
 		t.Errorf("the links are %q", regexp.MustCompile(`href="[^#][^"]*`).FindAllString(page, -1))
 	}
 }

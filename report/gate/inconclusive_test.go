@@ -49,8 +49,10 @@ func TestNoisyGateIsInconclusive(t *testing.T) {
 		}
 		for form, says := range map[string]bool{
 			"the status": g.Result != results.ResultPass,
-			"the text":   strings.HasPrefix(g.Text(tty.Options{}), "INCONCLUSIVE"), "Markdown": strings.Contains(g.Markdown(), "**? INCONCLUSIVE**"),
-			"JUnit": strings.Contains(junit.String(), `type="inconclusive"`), "the annotation": strings.HasPrefix(g.Annotations(), "::warning "),
+			"the text":   strings.HasPrefix(g.Text(tty.Options{}), "INCONCLUSIVE"), "Markdown": strings.Contains(g.Markdown(),
+				"**? INCONCLUSIVE**"),
+			"JUnit":          strings.Contains(junit.String(), `type="inconclusive"`),
+			"the annotation": strings.HasPrefix(g.Annotations(), "::warning "),
 		} {
 			if says != c.inconclusive {
 				t.Errorf("%s: inconclusive is %t in %s", c.name, says, form)

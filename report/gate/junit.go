@@ -145,7 +145,10 @@ func (g *Gate) metricCases() (cases []junitCase) {
 	for _, m := range g.metrics {
 		c := junitCase{Name: locale.Clean(m.Name)}
 		values := m.formatValues()
-		open := &junitOutcome{Message: "inconclusive: a regression of " + locale.Percent(g.minEffect(m)) + " cannot be ruled out", Text: values}
+		open := &junitOutcome{
+			Message: "inconclusive: a regression of " + locale.Percent(g.minEffect(m)) + " cannot be ruled out",
+			Text:    values,
+		}
 		switch {
 		case m.effect.Result == stats.Worse:
 			c.Failure = &junitOutcome{Message: m.describe(locale.English), Type: "regression", Text: values}

@@ -35,7 +35,9 @@ func runWithEveryMetric(t *testing.T, profile string, minute int) *results.Recor
 	r.Phases[2].CatchUp = &results.CatchUp{Millis: 1500, Rate: 400}
 	r.Replication = []results.Replication{{Samples: 1, P50: n, P99: n, Max: 9, CaughtUp: &results.CaughtUp{Millis: 7}}}
 	r.Faults = []results.Fault{{Action: "kill", Gap: map[string]int64{"server": 1, "read": 2, "client": 3, "consume": 4}}}
-	r.OutageTotals = map[string]results.OutageTotals{results.Producers: {Count: 2, MaxMillis: 5, TotalMillis: 8}, results.Consumers: {}}
+	r.OutageTotals = map[string]results.OutageTotals{
+		results.Producers: {Count: 2, MaxMillis: 5, TotalMillis: 8}, results.Consumers: {},
+	}
 	r.Unrecovered = []string{"broker-a"}
 	r.Events = []results.Event{{What: "rewind", Group: "orders", Failed: true}}
 	l := &r.Ledger
@@ -76,7 +78,9 @@ func TestEveryMetricWorksEverywhere(t *testing.T) {
 				t.Error("an export lacks it")
 			}
 			g, err := New(recs[:2], results.NewBaseline(recs[:2], name), Options{})
-			if err != nil || g.Baseline().Metric(name) == nil || !slices.ContainsFunc(g.metrics, func(m metric) bool { return m.Name == name }) {
+			if err != nil || g.Baseline().Metric(name) == nil || !slices.ContainsFunc(g.metrics, func(m metric) bool {
+				return m.Name == name
+			}) {
 				t.Errorf("the gate does not test it: %v", err)
 			}
 			c, err := compare.New(recs[1:], compare.Options{Metric: name})

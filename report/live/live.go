@@ -314,7 +314,8 @@ func errorLine(s results.Snapshot, o tty.Options) string {
 	if s.Total.Errors == 0 {
 		return label(o.Lang.Sprintf("errors")) + o.Lang.Sprintf("none")
 	}
-	return label(o.Lang.Sprintf("errors")) + o.Paint(tty.Bad, locale.Count(s.Total.Errors)) + "  " + formatErrorCounts(o.Lang, s.Outcomes)
+	return label(o.Lang.Sprintf("errors")) + o.Paint(tty.Bad,
+		locale.Count(s.Total.Errors)) + "  " + formatErrorCounts(o.Lang, s.Outcomes)
 }
 
 // formatErrorCounts writes errors by name, the most frequent first.

@@ -154,7 +154,8 @@ func TestLiveRedrawsInPlace(t *testing.T) {
 }
 
 var someEvents = []results.LiveEvent{
-	{AtMillis: 52_100, Kind: results.LiveFault, Message: i18n.Coded("live.fault", "fault injected: %s %s", i18n.Term("kill"), "b\x1b[2J")},
+	{AtMillis: 52_100, Kind: results.LiveFault,
+		Message: i18n.Coded("live.fault", "fault injected: %s %s", i18n.Term("kill"), "b\x1b[2J")},
 	{AtMillis: 52_900, Kind: results.LiveServed, Outage: 800, Message: i18n.Message{Text: "served"}},
 }
 
@@ -237,8 +238,10 @@ func TestLiveJSON(t *testing.T) {
 	}
 	dec := json.NewDecoder(&out)
 	var e event
-	if err := dec.Decode(&e); err != nil || e.Event != "interval" || e.Phase != "rush" || e.ElapsedMillis != 43_000 || e.TotalMillis != 74_000 ||
-		e.Point.Ops[results.OpSend].P99 != 12_300 || e.Ledger["acked"] != 123_400 || e.Ledger["outstanding"] != 1800 || e.Errors["timeout"] != 6 ||
+	if err := dec.Decode(&e); err != nil || e.Event != "interval" || e.Phase != "rush" || e.ElapsedMillis != 43_000 ||
+		e.TotalMillis != 74_000 ||
+		e.Point.Ops[results.OpSend].P99 != 12_300 || e.Ledger["acked"] != 123_400 || e.Ledger["outstanding"] != 1800 ||
+		e.Errors["timeout"] != 6 ||
 		len(e.Point.Events) != 2 || e.Point.Events[0].Message.Code != "live.fault" || e.Point.Events[1].Outage != 800 {
 		t.Errorf("%+v %v", e, err)
 	}
@@ -251,7 +254,8 @@ func TestLiveJSON(t *testing.T) {
 func TestTimeLeft(t *testing.T) {
 	t.Parallel()
 	for d, want := range map[time.Duration]string{
-		80 * time.Second: "1m20s", time.Minute: "1m", 20 * time.Second: "20s", time.Hour: "1h", 3*time.Hour + 20*time.Second: "3h0m20s", 70 * time.Minute: "1h10m",
+		80 * time.Second: "1m20s", time.Minute: "1m", 20 * time.Second: "20s", time.Hour: "1h",
+		3*time.Hour + 20*time.Second: "3h0m20s", 70 * time.Minute: "1h10m",
 		1400 * time.Millisecond: "1s", 10 * time.Minute: "10m",
 	} {
 		if got := formatTimeLeft(d); got != want {
@@ -264,7 +268,9 @@ func TestTimeLeft(t *testing.T) {
 func TestLiveNeedsSamples(t *testing.T) {
 	t.Parallel()
 	few := snapshot(1)
-	few.Point.Ops = map[string]results.OpPoint{results.OpSend: {Planned: 200, Count: 200, P50: 850, P99: 7_700, P999: 34_000, Max: 40_100}}
+	few.Point.Ops = map[string]results.OpPoint{
+		results.OpSend: {Planned: 200, Count: 200, P50: 850, P99: 7_700, P999: 34_000, Max: 40_100},
+	}
 	for mode, forbidden := range map[Mode]string{Plain: "34 ms", Terminal: "34 ms", JSON: "34000"} {
 		var b bytes.Buffer
 		if err := New(&b, Options{Mode: mode}).Show(few); err != nil {
@@ -298,7 +304,8 @@ func TestProgressBar(t *testing.T) {
 
 func TestPlainLineWithoutConsumers(t *testing.T) {
 	t.Parallel()
-	if line := plainLine(results.Snapshot{}, locale.English); strings.Contains(line, "lag 0") || strings.Contains(line, "received 0") {
+	if line := plainLine(results.Snapshot{}, locale.English); strings.Contains(line, "lag 0") ||
+		strings.Contains(line, "received 0") {
 		t.Errorf("live view without consumers: %s", line)
 	}
 }

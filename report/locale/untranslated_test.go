@@ -23,7 +23,9 @@ type sourceScan struct {
 }
 
 // otherTexts are the files whose literals are for logs and programs.
-var otherTexts = []string{"language.go", "catalog.go", "junit.go", "html.go", "palette.go", "svg.go", "chart.go", "generated.go", "server.go"}
+var otherTexts = []string{
+	"language.go", "catalog.go", "junit.go", "html.go", "palette.go", "svg.go", "chart.go", "generated.go", "server.go",
+}
 
 // Every text of a report is passed to a translating call. TestChineseCatalog in cmd/rmqbench checks its entry.
 func TestReportsTranslateTheirTexts(t *testing.T) {
@@ -109,7 +111,10 @@ func (f sourceScan) checkUntranslated(n ast.Node) bool {
 var forPeople = regexp.MustCompile(`\b[A-Z][a-z]+\b|\b[a-z]{2,},? [a-z]{2,}\b`)
 
 // textFields are shown to readers, so even a single lower-case word in them needs a translation.
-var textFields = []string{"Kind", "Verdict", "Sentence", "Summary", "Footer", "Title", "Lead", "Caveats", "Caption", "Head", "Label", "Value", "Note", "title", "label"}
+var textFields = []string{
+	"Kind", "Verdict", "Sentence", "Summary", "Footer", "Title", "Lead", "Caveats", "Caption", "Head", "Label", "Value",
+	"Note", "title", "label",
+}
 
 func (f sourceScan) within(value ast.Expr) {
 	ast.Inspect(value, func(n ast.Node) bool {
@@ -152,7 +157,8 @@ func literal(n ast.Node) (string, bool) {
 }
 
 // alike are names that are the same in every language, and keys.
-var alike = regexp.MustCompile(`^(p\d+(\.\d+)?|GOMAXPROCS|Go|Kafka|ActiveMQ Classic|Artemis|Target|Driver|Version|default|page cache| \(A again\)|<!-- [a-z ]+ -->\n)$`)
+var alike = regexp.MustCompile(
+	`^(p\d+(\.\d+)?|GOMAXPROCS|Go|Kafka|ActiveMQ Classic|Artemis|Target|Driver|Version|default|page cache| \(A again\)|<!-- [a-z ]+ -->\n)$`)
 
 func hasWords(s string) bool {
 	return !alike.MatchString(s) && regexp.MustCompile(`[A-Za-z]{2}`).MatchString(i18n.Verb.ReplaceAllString(s, ""))

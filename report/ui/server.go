@@ -94,7 +94,12 @@ func Listen(address string, opt Options) (*Server, error) {
 		s.host, _ = os.Hostname() // without a name, only addresses are accepted
 		s.URL = "http://localhost:" + strconv.Itoa(at.Port) + "/"
 	}
-	s.http = http.Server{Handler: http.HandlerFunc(s.serve), ReadHeaderTimeout: ioTimeout, IdleTimeout: ioTimeout, MaxHeaderBytes: 64 << 10}
+	s.http = http.Server{
+		Handler:           http.HandlerFunc(s.serve),
+		ReadHeaderTimeout: ioTimeout,
+		IdleTimeout:       ioTimeout,
+		MaxHeaderBytes:    64 << 10,
+	}
 	go func() { _ = s.http.Serve(netutil.LimitListener(l, maxConnections)) }() // it ends with Close
 	return s, nil
 }

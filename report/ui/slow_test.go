@@ -24,7 +24,8 @@ func TestLivePageFollowsASeries(t *testing.T) {
 	s.Follow("first")
 	await(t, stream, "Running", "phase rush (1/2)", "2,000/s", "4,321", "1,234", "BUSY", "master", "down (kill)", "it was killed")
 	get(t, s, "", 200, "Running")
-	if page := get(t, s, "run?skip=rate", 200, `id="plot-rate" data-skipped`, `id="plot-latency" data-plot`); strings.Contains(page, "INCOMPLETE") {
+	if page := get(t, s, "run?skip=rate", 200, `id="plot-rate" data-skipped`,
+		`id="plot-latency" data-plot`); strings.Contains(page, "INCOMPLETE") {
 		t.Error("a run in progress has a verdict")
 	}
 	first.add(t, results.Point{})

@@ -139,7 +139,8 @@ func TestDamagedRunsAreListedWithTheirReason(t *testing.T) {
 	must(t, os.Mkdir(filepath.Join(dir, "pipe"), 0o755))
 	must(t, syscall.Mkfifo(filepath.Join(dir, "pipe", results.RunFile), 0o644))
 	s := listen(t, dir)
-	get(t, s, "", 200, "6 of 6 runs", "PASS", "INCOMPLETE", "damaged or truncated", "send.hlog is missing or truncated", "it has no run.json", "special file")
+	get(t, s, "", 200, "6 of 6 runs", "PASS", "INCOMPLETE", "damaged or truncated", "send.hlog is missing or truncated",
+		"it has no run.json", "special file")
 	get(t, s, "run?id=killed", 200, "INCOMPLETE", `id="plot-rate"`)
 	get(t, s, "run?id=torn", 200, "send.hlog")
 	get(t, s, "run?id=cut", 422, "damaged or truncated")
@@ -160,8 +161,12 @@ func TestNothingOutsideTheRunsIsServed(t *testing.T) {
 	must(t, os.Mkdir(filepath.Join(dir, "file"), 0o755))
 	must(t, os.Symlink(filepath.Join(outside, results.RunFile), filepath.Join(dir, "file", results.RunFile)))
 	s := listen(t, dir)
-	paths := map[string]int{"": 200, "run?id=in": 200, "report?id=in": 200, "in/nodes/broker.conf": 404, "in/run.json": 404, "../outside/run.json": 404}
-	for id, status := range map[string]int{"../outside": 404, outside: 404, "link": 422, "file": 422, "in/nodes": 404, "in/nodes/broker.conf": 422, "%00": 422} {
+	paths := map[string]int{
+		"": 200, "run?id=in": 200, "report?id=in": 200, "in/nodes/broker.conf": 404, "in/run.json": 404, "../outside/run.json": 404,
+	}
+	for id, status := range map[string]int{
+		"../outside": 404, outside: 404, "link": 422, "file": 422, "in/nodes": 404, "in/nodes/broker.conf": 422, "%00": 422,
+	} {
 		paths["run?id="+id] = status
 		paths["report?id="+id] = status
 		paths["compare?run=in&run="+id] = status
@@ -175,12 +180,15 @@ func TestNothingOutsideTheRunsIsServed(t *testing.T) {
 
 func TestRequestsAreChecked(t *testing.T) {
 	s := listen(t, t.TempDir())
-	for host, want := range map[string]int{"localhost:1": 200, "[::1]:1": 200, "127.0.0.1": 200, "evil.test": 403, "localhost.evil.test": 403, "10.0.0.1": 403} {
+	for host, want := range map[string]int{
+		"localhost:1": 200, "[::1]:1": 200, "127.0.0.1": 200, "evil.test": 403, "localhost.evil.test": 403, "10.0.0.1": 403,
+	} {
 		if got := do(t, "GET", s.URL, "Host", host).StatusCode; got != want {
 			t.Errorf("Host %s: status %d, want %d", host, got, want)
 		}
 	}
-	if public := (&Server{host: "bench"}); !public.acceptsHost("10.0.0.1:1") || !public.acceptsHost("bench:1") || public.acceptsHost("evil.test") {
+	if public := (&Server{host: "bench"}); !public.acceptsHost("10.0.0.1:1") || !public.acceptsHost("bench:1") ||
+		public.acceptsHost("evil.test") {
 		t.Error("a public server must accept its addresses and its name, and no other name")
 	}
 	for dest, want := range map[string]int{"document": 200, "image": 403} {
@@ -189,7 +197,8 @@ func TestRequestsAreChecked(t *testing.T) {
 		}
 	}
 	resp := do(t, "POST", s.URL)
-	if policy := resp.Header.Get("Content-Security-Policy"); resp.StatusCode != http.StatusMethodNotAllowed || !strings.Contains(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") {
+	if policy := resp.Header.Get("Content-Security-Policy"); resp.StatusCode != http.StatusMethodNotAllowed ||
+		!strings.Contains(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") {
 		t.Errorf("POST: status %d, policy %s", resp.StatusCode, policy)
 	}
 }
@@ -253,7 +262,13 @@ type liveRun struct {
 }
 
 func startRun(t testing.TB, dir string) *liveRun {
-	r := &liveRun{run: results.Run{Started: reporttest.Epoch, Workload: results.Workload{Name: filepath.Base(dir)}, Phases: []results.Phase{{Name: "rush"}, {Name: "drain"}}}}
+	r := &liveRun{
+		run: results.Run{
+			Started: reporttest.Epoch, Workload: results.Workload{Name: filepath.Base(dir)}, Phases: []results.Phase{
+				{Name: "rush"}, {Name: "drain"},
+			},
+		},
+	}
 	var err error
 	r.Writer, err = results.Create(dir, &r.run)
 	must(t, err)
@@ -411,7 +426,9 @@ func TestCapacitySearchHasOneRow(t *testing.T) {
 	for _, id := range []string{"a", "search/01", "search/02"} {
 		addRun(t, dir, id, rec)
 	}
-	search := results.Capacity{Schema: results.CapacitySchema, Result: results.CapacityResult{End: "found", Rate: 4000, Missed: 5000}}
+	search := results.Capacity{
+		Schema: results.CapacitySchema, Result: results.CapacityResult{End: "found", Rate: 4000, Missed: 5000},
+	}
 	must(t, search.Save(filepath.Join(dir, "search")))
 	s := listen(t, dir)
 	want := func(s *Server, path, rows string, texts ...string) {

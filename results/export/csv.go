@@ -21,7 +21,8 @@ import (
 // Columns of CSV: one row for each run, phase, group, operation and metric. Name is
 // that of thresholds and comparisons, "rush.send.p99"; metric is its last part.
 var columns = []string{
-	"run", "started", "workload", "profile", "driver", "status", "phase", "group", "operation", "metric", "value", "unit", "name", "result",
+	"run", "started", "workload", "profile", "driver", "status", "phase", "group", "operation", "metric", "value", "unit",
+	"name", "result",
 }
 
 // CSV writes the metrics of runs, without warm-ups.

@@ -36,7 +36,8 @@ func scrapeOfAFailover(t *testing.T) (string, map[string]*dto.MetricFamily) {
 		},
 	}}
 	for _, kind := range []string{
-		results.LiveFault, results.LiveUndone, results.LiveElected, results.LiveRoute, results.LiveOutage, results.LiveServed, results.LiveAction, results.LiveFailed,
+		results.LiveFault, results.LiveUndone, results.LiveElected, results.LiveRoute, results.LiveOutage, results.LiveServed,
+		results.LiveAction, results.LiveFailed,
 	} {
 		s.Point.Events = append(s.Point.Events, results.LiveEvent{Kind: kind, Action: "kill", Subject: results.Producers, Outage: 1500})
 	}
@@ -58,7 +59,8 @@ func TestFaultMetrics(t *testing.T) {
 	before := time.Now()
 	text, families := scrapeOfAFailover(t)
 	for _, want := range []string{
-		`rmqbench_outage_seconds{clients="producers"} 1.5`, `rmqbench_node_up{node="a",role="broker"} 0`, `rmqbench_node_up{node="b",role="master"} 1`,
+		`rmqbench_outage_seconds{clients="producers"} 1.5`, `rmqbench_node_up{node="a",role="broker"} 0`,
+		`rmqbench_node_up{node="b",role="master"} 1`,
 	} {
 		if !strings.Contains(text, want+"\n") || strings.Contains(text, `node="unknown"`) {
 			t.Fatalf("want %s, and no unknown node, in %s", want, text)

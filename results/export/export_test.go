@@ -131,7 +131,8 @@ func TestOpenMetrics(t *testing.T) {
 func checkHistogram(t *testing.T, f *dto.MetricFamily, run string, send *results.Operation) {
 	t.Helper()
 	for _, m := range f.Metric {
-		if labelled(m, "run") != run || labelled(m, "phase") != "rush" || labelled(m, "operation") != "send" || labelled(m, "from") != results.FromIntended {
+		if labelled(m, "run") != run || labelled(m, "phase") != "rush" || labelled(m, "operation") != "send" ||
+			labelled(m, "from") != results.FromIntended {
 			continue
 		}
 		h := m.Histogram
@@ -142,7 +143,8 @@ func checkHistogram(t *testing.T, f *dto.MetricFamily, run string, send *results
 			}
 			last = b.GetCumulativeCount()
 		}
-		if int64(h.GetSampleCount()) != send.Latency.Count || math.Abs(h.GetSampleSum()*1e6/float64(send.Latency.Count)-send.Latency.Mean) > 1 {
+		if int64(h.GetSampleCount()) != send.Latency.Count ||
+			math.Abs(h.GetSampleSum()*1e6/float64(send.Latency.Count)-send.Latency.Mean) > 1 {
 			t.Errorf("%d samples, %v s together; the run has %+v", h.GetSampleCount(), h.GetSampleSum(), send.Latency)
 		}
 		return

@@ -96,7 +96,8 @@ func (m *Endpoint) Update(s results.Snapshot) {
 		}
 	}
 	for _, e := range s.Point.Events {
-		m.events[[3]string{e.Kind, e.Action, e.Subject}] = time.Now().Add(time.Duration(e.AtMillis-s.Point.EndMillis) * time.Millisecond)
+		m.events[[3]string{e.Kind, e.Action,
+			e.Subject}] = time.Now().Add(time.Duration(e.AtMillis-s.Point.EndMillis) * time.Millisecond)
 		if e.Kind == results.LiveServed {
 			m.outages[e.Subject] = e.Outage
 		}
@@ -126,11 +127,13 @@ var (
 	descReceived  = desc("messages_received_total", "First deliveries, over all consumer groups.")
 	descAnomalies = desc("messages_wrong_total",
 		"Messages duplicated, out of order, corrupt, misrouted or foreign.", "kind")
-	descOutstanding         = desc("messages_outstanding", "Acknowledged and not yet received: on their way, or lost.")
-	descLag                 = desc("consumer_lag_messages", "Messages that a consumer group is behind; absent while unknown.", "group")
-	descBacklog             = desc("backlog_messages", "Acknowledged, due and not yet received at the end of the interval.")
-	descPlannedRate         = desc("planned_rate_per_second", "Planned in the interval.", "operation")
-	descHistogram           = desc("message_latency_seconds", "Latencies of successful messages, from the intended time.", "operation")
+	descOutstanding = desc("messages_outstanding", "Acknowledged and not yet received: on their way, or lost.")
+	descLag         = desc("consumer_lag_messages",
+		"Messages that a consumer group is behind; absent while unknown.", "group")
+	descBacklog     = desc("backlog_messages", "Acknowledged, due and not yet received at the end of the interval.")
+	descPlannedRate = desc("planned_rate_per_second", "Planned in the interval.", "operation")
+	descHistogram   = desc("message_latency_seconds", "Latencies of successful messages, from the intended time.",
+		"operation")
 	totalDescs, brokerDescs = operationDescs("", "operation"), operationDescs("broker_", "operation", "broker")
 	descLate                = desc("lateness_seconds", "Greatest lateness of the generator in the interval.")
 	descCPU                 = desc("process_cpu_cores", "Cores that a process used in the interval.", "process")

@@ -40,11 +40,16 @@ func TestMetrics(t *testing.T) {
 		t.Errorf("before any run: %s", text)
 	}
 	m.Begin(&results.Run{ID: "r1", Driver: "wire", Workload: results.Workload{Name: "w"}, Profile: results.Profile{Name: "p"}})
-	s := results.Snapshot{Phase: "rush", PhaseIndex: 2, Elapsed: 3 * time.Second, Duration: time.Minute, Outcomes: map[string]int64{"timeout": 6},
-		Ledger: results.Ledger{Sent: 100, Acked: 90, Received: 80, Lost: 10, Duplicated: 1},
+	s := results.Snapshot{Phase: "rush", PhaseIndex: 2, Elapsed: 3 * time.Second, Duration: time.Minute,
+		Outcomes: map[string]int64{"timeout": 6},
+		Ledger:   results.Ledger{Sent: 100, Acked: 90, Received: 80, Lost: 10, Duplicated: 1},
 		Point: results.Point{SpanMillis: 500, LateMicros: 250, Backlog: 12, Lag: map[string]int64{"g": 7, "unknown": -1},
-			Rejections: map[string]int64{"2 [TIMEOUT_CLEAN_QUEUE]": 5}, Nodes: map[string]results.NodePoint{"broker-a\xff": {CPU: 1.5, AnonBytes: 1024}},
-			Ops: map[string]results.OpPoint{"send": {Planned: 110, Count: 200, P50: 1500, P99: 9000, P999: 77_777, Max: 80_000}, "receive": {Count: 5, P50: 10, P99: 20}}}}
+			Rejections: map[string]int64{"2 [TIMEOUT_CLEAN_QUEUE]": 5}, Nodes: map[string]results.NodePoint{
+				"broker-a\xff": {CPU: 1.5, AnonBytes: 1024},
+			},
+			Ops: map[string]results.OpPoint{
+				"send": {Planned: 110, Count: 200, P50: 1500, P99: 9000, P999: 77_777, Max: 80_000}, "receive": {Count: 5, P50: 10, P99: 20},
+			}}}
 	s.Point.SetOp("broker-a", "send", results.OpPoint{Count: 100, Errors: 3, Bytes: 4000, Mean: 2000, P95: 7000})
 	s.Latencies = results.Histograms{"send": results.NewHistogram()}
 	if err := errors.Join(s.Latencies["send"].RecordValues(1000, 3), s.Latencies["send"].RecordValue(1500)); err != nil {
@@ -56,15 +61,20 @@ func TestMetrics(t *testing.T) {
 	for _, want := range []string{
 		`rmqbench_run_info{driver="wire",profile="p",run="r1",workload="w"} 1`,
 		`rmqbench_phase{phase="rush"} 1`, "rmqbench_phase_index 3", "rmqbench_elapsed_seconds 3", "rmqbench_duration_seconds 60",
-		"rmqbench_messages_sent_total 100", "rmqbench_messages_acked_total 90", "rmqbench_messages_received_total 80", "rmqbench_messages_outstanding 10",
+		"rmqbench_messages_sent_total 100", "rmqbench_messages_acked_total 90", "rmqbench_messages_received_total 80",
+		"rmqbench_messages_outstanding 10",
 		`rmqbench_messages_unknown_total{outcome="timeout"} 6`, `rmqbench_messages_wrong_total{kind="duplicated"} 1`,
 		`rmqbench_messages_refused_total{code="2",kind="[TIMEOUT_CLEAN_QUEUE]"} 10`, `rmqbench_consumer_lag_messages{group="g"} 7`,
 		`rmqbench_rate_per_second{operation="send"} 400`, `rmqbench_planned_rate_per_second{operation="send"} 220`,
-		`rmqbench_latency_seconds{operation="send",quantile="0.99"} 0.009`, `rmqbench_latency_seconds{operation="receive",quantile="0.5"} 1e-05`,
-		`rmqbench_broker_rate_per_second{broker="broker-a",operation="send"} 200`, `rmqbench_broker_errors_per_second{broker="broker-a",operation="send"} 6`,
-		`rmqbench_broker_bytes_per_second{broker="broker-a",operation="send"} 8000`, `rmqbench_broker_latency_mean_seconds{broker="broker-a",operation="send"} 0.002`,
+		`rmqbench_latency_seconds{operation="send",quantile="0.99"} 0.009`,
+		`rmqbench_latency_seconds{operation="receive",quantile="0.5"} 1e-05`,
+		`rmqbench_broker_rate_per_second{broker="broker-a",operation="send"} 200`,
+		`rmqbench_broker_errors_per_second{broker="broker-a",operation="send"} 6`,
+		`rmqbench_broker_bytes_per_second{broker="broker-a",operation="send"} 8000`,
+		`rmqbench_broker_latency_mean_seconds{broker="broker-a",operation="send"} 0.002`,
 		`rmqbench_broker_latency_seconds{broker="broker-a",operation="send",quantile="0.95"} 0.007`,
-		`rmqbench_message_latency_seconds_bucket{operation="send",le="0.001"} 6`, `rmqbench_message_latency_seconds_count{operation="send"} 8`,
+		`rmqbench_message_latency_seconds_bucket{operation="send",le="0.001"} 6`,
+		`rmqbench_message_latency_seconds_count{operation="send"} 8`,
 		"rmqbench_lateness_seconds 0.00025", `rmqbench_process_cpu_cores{process="broker-a�"} 1.5`,
 	} {
 		if !strings.Contains(text, want+"\n") {

@@ -150,7 +150,11 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 		kind: dto.MetricType_HISTOGRAM,
 		help: "Latencies of a phase: from the intended time, from the call, or of failed messages.",
 	}
-	findings := &family{name: "rmqbench_finding_info", help: "A reason for which a run was slow; always 1.", kind: dto.MetricType_GAUGE}
+	findings := &family{
+		name: "rmqbench_finding_info",
+		help: "A reason for which a run was slow; always 1.",
+		kind: dto.MetricType_GAUGE,
+	}
 	all := []*family{info, findings, latency}
 	byUnit := map[string]*family{}
 	for _, unit := range []string{"us", "/s", "B/s", "ratio", "bytes", ""} {
@@ -166,7 +170,8 @@ func OpenMetrics(w io.Writer, recs []*results.Record) error {
 	for i, r := range recs {
 		run, at := &r.Run, r.Run.Finished
 		info.gauge(at, 1, "run", names[i], "workload", run.Workload.Name, "profile", run.Profile.Name, "driver", run.Driver,
-			"status", string(run.Verdict.Status), "result", string(run.Result()), "version", run.Tool.Version, "commit", run.Tool.Commit, "workload_sha256", run.Workload.SHA256,
+			"status", string(run.Verdict.Status), "result", string(run.Result()), "version", run.Tool.Version, "commit",
+			run.Tool.Commit, "workload_sha256", run.Workload.SHA256,
 			"cpu", run.Environment.CPU, "kernel", run.Environment.Kernel)
 		for k, f := range run.Diagnosis.Findings {
 			findings.gauge(at, 1, "run", names[i], "rank", strconv.Itoa(k+1), "cause", string(f.Cause), "where", f.Where, "part", f.Part,

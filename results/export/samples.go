@@ -18,14 +18,18 @@ type sampleMetric struct {
 
 var (
 	probesAnswered   = sampleMetric{"probe.answered", "count", "probes_answered", "Probes that a node answered in the interval."}
-	probesUnanswered = sampleMetric{"probe.unanswered", "count", "probes_unanswered", "Probes of the interval that timed out or had no connection."}
-	probeMedian      = sampleMetric{"probe.p50", "us", "probe_median", "Median round trip of the interval's probes."}
-	probeMax         = sampleMetric{"probe.max", "us", "probe_max", "Longest round trip of the interval's probes."}
-	putTimes         = sampleMetric{"puts", "count", "puts", "Puts of the broker's latest period of statistics, by duration."}
-	replicationLag   = sampleMetric{"replicationLag", "bytes", "replication_lag", "Bytes that the slowest slave had not confirmed."}
-	queueLag         = sampleMetric{"queueLag", "count", "queue_lag", "Messages of a queue that a consumer group had not committed."}
-	segmentsSent     = sampleMetric{"tcp.sent", "count", "tcp_sent", "TCP segments with data that were sent in the interval."}
-	retransmissions  = sampleMetric{"tcp.retransmitted", "count", "tcp_retransmitted", "TCP segments that were retransmitted in the interval."}
+	probesUnanswered = sampleMetric{
+		"probe.unanswered", "count", "probes_unanswered", "Probes of the interval that timed out or had no connection.",
+	}
+	probeMedian     = sampleMetric{"probe.p50", "us", "probe_median", "Median round trip of the interval's probes."}
+	probeMax        = sampleMetric{"probe.max", "us", "probe_max", "Longest round trip of the interval's probes."}
+	putTimes        = sampleMetric{"puts", "count", "puts", "Puts of the broker's latest period of statistics, by duration."}
+	replicationLag  = sampleMetric{"replicationLag", "bytes", "replication_lag", "Bytes that the slowest slave had not confirmed."}
+	queueLag        = sampleMetric{"queueLag", "count", "queue_lag", "Messages of a queue that a consumer group had not committed."}
+	segmentsSent    = sampleMetric{"tcp.sent", "count", "tcp_sent", "TCP segments with data that were sent in the interval."}
+	retransmissions = sampleMetric{
+		"tcp.retransmitted", "count", "tcp_retransmitted", "TCP segments that were retransmitted in the interval.",
+	}
 )
 
 // statMetrics has the runtime statistics by their key in NodeSample.Stats.
@@ -34,11 +38,13 @@ var statMetrics = map[string]sampleMetric{
 	results.StatSendQueueWait: {"sendQueueWait", "us", "send_queue_wait", "Wait of the request at the head of the send queue."},
 	results.StatPullQueue:     {"pullQueue", "count", "pull_queue", "Requests that wait for a pull thread."},
 	results.StatPullQueueWait: {"pullQueueWait", "us", "pull_queue_wait", "Wait of the request at the head of the pull queue."},
-	results.StatPageCacheLock: {"pageCacheLock", "us", "page_cache_lock", "Time for which the current append has held the commit log's lock."},
-	results.StatUnflushed:     {"unflushed", "bytes", "unflushed", "Bytes of the commit log that are not flushed."},
-	results.StatUndispatched:  {"undispatched", "bytes", "undispatched", "Bytes of the commit log that are not in the consume queues."},
-	results.StatDiskUsage:     {"diskUsed", "ratio", "disk_used", "Used share of the commit log's file system."},
-	results.StatLogEnd:        {"commitLog", "bytes", "commit_log", "Offset of the end of the commit log."},
+	results.StatPageCacheLock: {"pageCacheLock", "us", "page_cache_lock",
+		"Time for which the current append has held the commit log's lock."},
+	results.StatUnflushed: {"unflushed", "bytes", "unflushed", "Bytes of the commit log that are not flushed."},
+	results.StatUndispatched: {"undispatched", "bytes", "undispatched",
+		"Bytes of the commit log that are not in the consume queues."},
+	results.StatDiskUsage: {"diskUsed", "ratio", "disk_used", "Used share of the commit log's file system."},
+	results.StatLogEnd:    {"commitLog", "bytes", "commit_log", "Offset of the end of the commit log."},
 }
 
 // eachSample calls emit with each measured value, in the unit of its metric. The labels alternate names and values.
@@ -96,5 +102,10 @@ func sampleReadings(s *results.Samples) (all []reading) {
 // newFamily returns the empty OpenMetrics family of m.
 func (m sampleMetric) newFamily() *family {
 	unit := resultFamilies[m.unit].unit
-	return &family{name: strings.TrimSuffix("rmqbench_sample_"+m.family+"_"+unit, "_"), help: m.help, unit: unit, kind: dto.MetricType_GAUGE}
+	return &family{
+		name: strings.TrimSuffix("rmqbench_sample_"+m.family+"_"+unit, "_"),
+		help: m.help,
+		unit: unit,
+		kind: dto.MetricType_GAUGE,
+	}
 }

@@ -32,7 +32,8 @@ func TestSamplesAndFindings(t *testing.T) {
 	}
 	parse(t, timeline.String())
 	for text, want := range map[string]bool{
-		",a,probe.p50,200,us": true, ",frozen,probe.unanswered,2,": true, ",a,sendQueueWait,500000,us": true, ",a/10~50ms,puts,7,": true,
+		",a,probe.p50,200,us": true, ",frozen,probe.unanswered,2,": true, ",a,sendQueueWait,500000,us": true,
+		",a/10~50ms,puts,7,": true,
 		",g/a/1,queueLag,5,": true, ",a,replicationLag,64,bytes": true, ",h:1,tcp.retransmitted,3,": true,
 		",rush,a,finding,disk,1,rank,finding.1,": true, `rmqbench_finding_info{run="r",rank="1",cause="disk",where="a"`: true,
 		`rmqbench_sample_send_queue_wait_seconds{run="r",node="a"} 0.5 `:      true,

@@ -68,7 +68,8 @@ func writeRun(t *testing.T, dir, profile string, day int, micros int64, faults .
 
 // failover is a killed master. The cluster recovers in 0.4 s, and the clients in 7 s.
 var failover = results.Fault{
-	Action: "kill", Target: "master of broker-a", Node: "broker-a-1", Broker: "broker-a", Role: "master", AtMillis: 12_000, ForMillis: 10_000,
+	Action: "kill", Target: "master of broker-a", Node: "broker-a-1", Broker: "broker-a", Role: "master", AtMillis: 12_000,
+	ForMillis: 10_000,
 	Gap: map[string]int64{
 		"detect": 200, "elect": 50, "switch": 50, "publish": 100, "learn": 6590, "acknowledge": 10,
 		"server": 400, "read": 430, "client": 7000, "consume": 7200,
@@ -79,7 +80,9 @@ var failover = results.Fault{
 func sampleSearch() *results.Capacity {
 	const threshold = "rush.send.p99 <= 20ms"
 	c := &results.Capacity{
-		Schema: results.CapacitySchema, Workload: results.Workload{Name: "sale"}, Profile: results.Profile{Name: "go-single", Kind: "go"},
+		Schema: results.CapacitySchema, Workload: results.Workload{Name: "sale"}, Profile: results.Profile{
+			Name: "go-single", Kind: "go",
+		},
 		Driver: "wire", Thresholds: []string{threshold}, Phase: "rush", Tolerance: 0.05, Brokers: 1, Replicas: 1,
 		Latencies: []results.CapacityLatency{{Threshold: threshold, Operation: results.OpSend, Metric: "p99", Bound: 20_000}},
 		Result:    results.CapacityResult{End: "found", Rate: 40_000, Held: true, Missed: 80_000},

@@ -124,7 +124,8 @@ func (p *tab) await(format string, args ...any) {
 			return
 		}
 	}
-	p.Fatalf("never true: %s (%v)\n%s", condition, last, eval[string](p, "location.href + '\\n' + document.body.innerText.slice(0, 2000)"))
+	p.Fatalf("never true: %s (%v)\n%s", condition, last,
+		eval[string](p, "location.href + '\\n' + document.body.innerText.slice(0, 2000)"))
 }
 
 // expect checks a condition now.
@@ -138,7 +139,8 @@ func (p *tab) expect(format string, args ...any) {
 func (p *tab) resize(width int64) {
 	p.Helper()
 	p.do(chromedp.EmulateViewport(width, 900))
-	eval[chromedp.Void](p, "new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))") // media queries have fired
+	// media queries have fired
+	eval[chromedp.Void](p, "new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))")
 }
 
 func (p *tab) emulate(media, scheme string) {

@@ -54,7 +54,8 @@ func TestUI(t *testing.T) {
 	t.Run("zoom", func(t *testing.T) {
 		p := open(t, address+"/run?id=fast")
 		const percentiles = "['Count', 'p50', 'Max'].map(heading => cell('#range table', heading)).join(' | ')"
-		const ranges = "[...new Set(all('#plots [data-range]').map(svg => svg.dataset.range.split(' ').map(Number).join()))].join(' | ')"
+		const ranges = "[...new Set(all('#plots [data-range]').map(svg => svg.dataset.range.split(' " +
+			"').map(Number).join()))].join(' | ')"
 		whole := func() { p.await("%s === '0,30' && %s === '6,000 | 200 µs | 303 µs'", ranges, percentiles) }
 		whole()
 		p.expect("all('#plots [data-range]').length >= 4")

@@ -41,7 +41,9 @@ func newContainer(t *testing.T) *container {
 	harness.Must(t, probe.Close())
 	text, err := os.ReadFile("../../deploy/Dockerfile")
 	harness.Must(t, err)
-	c := &container{t: t, stage: regexp.MustCompile(`(?s)AS dev\n.*?\n\n`).FindString(string(text)), outer: map[string]net.Listener{}}
+	c := &container{
+		t: t, stage: regexp.MustCompile(`(?s)AS dev\n.*?\n\n`).FindString(string(text)), outer: map[string]net.Listener{},
+	}
 	for port := range strings.FieldsSeq(c.instruction("EXPOSE")) {
 		c.outer[port], err = net.Listen("tcp", "127.0.0.1:0")
 		harness.Must(t, err)
@@ -71,7 +73,8 @@ func (c *container) start(env, published []string) {
 	for _, port := range published {
 		go forward(c.outer[port], c.inner[port])
 	}
-	if out, err := c.command(append(c.execForm("HEALTHCHECK .* CMD"), "--url", "http://127.0.0.1:9880/ready")).CombinedOutput(); err != nil {
+	if out, err := c.command(append(c.execForm("HEALTHCHECK .* CMD"), "--url",
+		"http://127.0.0.1:9880/ready")).CombinedOutput(); err != nil {
 		c.t.Errorf("the health check has failed: %v\n%s", err, out)
 	}
 }

@@ -20,7 +20,8 @@ const examples = "../../docs/examples/"
 
 func TestJUnitExample(t *testing.T) {
 	t.Parallel()
-	runMaven(t, "junit", "DOCKER_HOST="+serveDockerAPI(newContainer(t)), "TESTCONTAINERS_RYUK_DISABLED=true", "TESTCONTAINERS_CHECKS_DISABLE=true")
+	runMaven(t, "junit", "DOCKER_HOST="+serveDockerAPI(newContainer(t)), "TESTCONTAINERS_RYUK_DISABLED=true",
+		"TESTCONTAINERS_CHECKS_DISABLE=true")
 }
 
 func TestSpringBootExample(t *testing.T) {
@@ -66,7 +67,8 @@ func composeUp(t *testing.T) *container {
 func runMaven(t *testing.T, example string, env ...string) {
 	quick := strings.Join(harness.QuickJVM, " ") + " -XX:+UseSerialGC"
 	cmd := exec.Command("mvn", "-B", "-ntp", "test", "-DargLine="+quick+" -Duser.home="+t.TempDir())
-	runExample(t, example, cmd, "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0", append(env, "MAVEN_OPTS="+os.Getenv("MAVEN_OPTS")+" "+quick)...)
+	runExample(t, example, cmd, "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0",
+		append(env, "MAVEN_OPTS="+os.Getenv("MAVEN_OPTS")+" "+quick)...)
 }
 
 // runExample runs cmd in a copy of an example, and expects the summary of a success in its output.
@@ -96,7 +98,9 @@ func installPython(t *testing.T) string {
 	}
 	work := fmt.Sprint(dir, "-", os.Getpid())
 	defer os.RemoveAll(work)
-	for _, args := range [][]string{{"python3", "-m", "venv", work}, {work + "/bin/python", "-m", "pip", "install", "-r", requirements}} {
+	for _, args := range [][]string{
+		{"python3", "-m", "venv", work}, {work + "/bin/python", "-m", "pip", "install", "-r", requirements},
+	} {
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", args, err, out)
 		}

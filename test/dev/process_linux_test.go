@@ -102,7 +102,9 @@ func sendOverGRPC(t testing.TB, proxy string) error {
 	t.Cleanup(func() { conn.Close() })
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "x-mq-client-id", "shop")
 	sent, err := v2.NewMessagingServiceClient(conn).SendMessage(ctx, &v2.SendMessageRequest{Messages: []*v2.Message{{
-		Topic: &v2.Resource{Name: "orders"}, Body: []byte("order 1"), SystemProperties: &v2.SystemProperties{MessageId: protocol.NewUniqKey()},
+		Topic: &v2.Resource{Name: "orders"}, Body: []byte("order 1"), SystemProperties: &v2.SystemProperties{
+			MessageId: protocol.NewUniqKey(),
+		},
 	}}})
 	return harness.Expect(sent.GetStatus().GetCode() == v2.Code_OK, "send: %v, %v", sent, err)
 }

@@ -22,9 +22,10 @@ var (
 	causesFlag  = flag.String("causes", "", "the causes of the runs with one cause, with commas (default: all)")
 	fromFlag    = flag.Int("from", 1, "the first seed")
 	seedsFlag   = flag.Int("seeds", -1, "seeds for each cause and target; -1: 5 on refbroker and 5.3.3, else 1")
-	healthyFlag = flag.Int("healthy", -1, "healthy runs for each target, every third on a busy machine; -1: 15 on refbroker and 5.3.3")
-	pairsFlag   = flag.Int("pairs", -1, "runs with two causes for each target; -1: 10 on refbroker and 5.3.3")
-	keepFlag    = flag.String("keep", "", "the directory that keeps each run, as TARGET/CASE-SEED")
+	healthyFlag = flag.Int("healthy", -1,
+		"healthy runs for each target, every third on a busy machine; -1: 15 on refbroker and 5.3.3")
+	pairsFlag = flag.Int("pairs", -1, "runs with two causes for each target; -1: 10 on refbroker and 5.3.3")
+	keepFlag  = flag.String("keep", "", "the directory that keeps each run, as TARGET/CASE-SEED")
 )
 
 // pairedCauses can be combined. Those in a broker come first, and each pair has at least one of them.
@@ -130,7 +131,8 @@ func runScenarios(t *testing.T, all []*scenario, dir string, total *score) {
 		t.Run(s.name, func(t *testing.T) {
 			began := time.Now()
 			run := s.run(t, c, filepath.Join(dir, s.name))
-			line := fmt.Sprintf("%-7s %s/%s (%s, %.0f s): injected", total.add(s, run.Diagnosis.Findings), on, s.name, s.driver, time.Since(began).Seconds())
+			line := fmt.Sprintf("%-7s %s/%s (%s, %.0f s): injected", total.add(s, run.Diagnosis.Findings), on, s.name, s.driver,
+				time.Since(began).Seconds())
 			for _, want := range s.Causes {
 				line += fmt.Sprintf(" [%s %s %s: %s]", want.Cause, want.Where, want.Part, want.Size)
 			}

@@ -53,7 +53,9 @@ var injectors = map[results.Cause]func(*scenario, *truth){
 		length := s.drawMillis(200, 800)
 		period := s.drawMillis(1500, 3000)
 		want.Size = fmt.Sprintf("%s every %s", length, period)
-		s.beforeRun = append(s.beforeRun, func(t *testing.T, c *cluster) { pausePeriodically(t, c.node(want.Where).PID, length, period) })
+		s.beforeRun = append(s.beforeRun, func(t *testing.T, c *cluster) {
+			pausePeriodically(t, c.node(want.Where).PID, length, period)
+		})
 	},
 	// Both masters have an ordinary disk, which would be fast enough if several threads shared each flush.
 	results.CauseSendThreads: func(s *scenario, want *truth) {

@@ -63,7 +63,8 @@ func slaveOf(master string) string { return master + "-s" }
 
 func loadProfile(t *testing.T, on target, l layout) *profiles.Profile {
 	settings := map[string]string{"flushDiskType": "SYNC_FLUSH", "mappedFileSizeCommitLog": "134217728"}
-	text := on.profileHeader() + "name: blind\nnodes:\n- {name: namesrv, role: namesrv}\n- {name: broker-a, role: broker}\n- {name: broker-b, role: broker}\n"
+	text := on.profileHeader() +
+		"name: blind\nnodes:\n- {name: namesrv, role: namesrv}\n- {name: broker-a, role: broker}\n- {name: broker-b, role: broker}\n"
 	switch l {
 	case plain:
 		settings["flushDiskType"] = "ASYNC_FLUSH"

@@ -102,7 +102,8 @@ phases:
   warm-up: {duration: 1s, arrivals: %[9]d/s}
   load: {duration: %[10]s, arrivals: %[9]d/s}
   drain: {duration: 500ms}
-`, s.topic, s.queues, s.producerKeys, s.group, s.members, s.threads, s.processing.Milliseconds(), s.consumerKeys, s.rate, s.duration)
+`, s.topic, s.queues, s.producerKeys, s.group, s.members, s.threads, s.processing.Milliseconds(), s.consumerKeys,
+		s.rate, s.duration)
 }
 
 // run injects the causes for the rest of t, and replaces dir with the record of a run, its output and the truth.

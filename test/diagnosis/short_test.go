@@ -96,7 +96,8 @@ func TestRouteFindings(t *testing.T) {
 func (c *cluster) updateTopic(t *testing.T, topic string, brokers []string, write, read int32) {
 	for _, b := range brokers {
 		harness.Must(t, c.admin(b).CreateTopic(t.Context(), &protocol.CreateTopicRequestHeader{
-			Topic: topic, WriteQueueNums: write, ReadQueueNums: read, Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: "SINGLE_TAG",
+			Topic: topic, WriteQueueNums: write, ReadQueueNums: read, Perm: protocol.PermRead | protocol.PermWrite,
+			TopicFilterType: "SINGLE_TAG",
 		}))
 	}
 	harness.Eventually(t, func() error {

@@ -27,7 +27,11 @@ func clientGoBatches(t *testing.T, g *clientGoTarget) {
 	batch := func(first, size int) []driver.Item {
 		items := make([]driver.Item, size)
 		for i := range items {
-			items[i] = driver.Item{Tag: "t", Key: fmt.Sprint("k", first+i), Body: fmt.Append(nil, first+i), Properties: []driver.Property{{Name: "n", Value: "1"}}}
+			items[i] = driver.Item{
+				Tag: "t", Key: fmt.Sprint("k", first+i), Body: fmt.Append(nil, first+i), Properties: []driver.Property{
+					{Name: "n", Value: "1"},
+				},
+			}
 		}
 		return items
 	}
@@ -38,7 +42,8 @@ func clientGoBatches(t *testing.T, g *clientGoTarget) {
 	}
 	huge := batch(9, 2)
 	huge[1].Body = make([]byte, 5<<20)
-	if r := p.send(&driver.Message{Batch: huge, Queue: 2}); r.Outcome != driver.Rejected || r.Code != 1 || r.Queue != 2 || r.Broker == "" {
+	if r := p.send(&driver.Message{Batch: huge, Queue: 2}); r.Outcome != driver.Rejected || r.Code != 1 || r.Queue != 2 ||
+		r.Broker == "" {
 		t.Errorf("batch of 5 MiB: %+v", r)
 	}
 	if r := p.send(&driver.Message{Batch: batch(9, 2), DelayLevel: 1}); r.Outcome != driver.Unsent {
@@ -50,7 +55,8 @@ func clientGoBatches(t *testing.T, g *clientGoTarget) {
 		c.Threads = 1
 	})
 	for i := range 10 {
-		if m := in.next(); string(m.Body) != fmt.Sprint(i) || m.Offset != int64(i) || m.Queue != 2 || m.Tag != "t" || m.Key != fmt.Sprint("k", i) {
+		if m := in.next(); string(m.Body) != fmt.Sprint(i) || m.Offset != int64(i) || m.Queue != 2 || m.Tag != "t" ||
+			m.Key != fmt.Sprint("k", i) {
 			t.Errorf("message %d: %q, %+v", i, m.Body, m)
 		}
 	}
@@ -310,7 +316,8 @@ func clientGoBroadcast(t *testing.T, g *clientGoTarget) {
 	one.wants("d", "e")
 	late.wants("d", "e")
 	g.consumer(t, topic, group, broadcast, named).wants("d", "e") // resumes at its stored offsets
-	if left, err := filepath.Glob(filepath.Join(os.Getenv("HOME"), ".rocketmq_client_go", group, "*@"+second)); err != nil || len(left) != 1 {
+	if left, err := filepath.Glob(filepath.Join(os.Getenv("HOME"), ".rocketmq_client_go", group, "*@"+second)); err != nil ||
+		len(left) != 1 {
 		t.Errorf("offsets are in %v, %v", left, err)
 	}
 }
@@ -432,7 +439,9 @@ func clientGoRewind(t *testing.T, g *clientGoTarget) {
 	})
 	resp, err := g.client.Invoke(t.Context(), g.broker, &protocol.Command{
 		Code: protocol.CodeInvokeBrokerToResetOffset, Language: protocol.LanguageGo, Version: protocol.Version,
-		Fields: protocol.Fields{{Key: "topic", Value: topic}, {Key: "group", Value: group}, {Key: "timestamp", Value: "0"}, {Key: "isForce", Value: "true"}},
+		Fields: protocol.Fields{
+			{Key: "topic", Value: topic}, {Key: "group", Value: group}, {Key: "timestamp", Value: "0"}, {Key: "isForce", Value: "true"},
+		},
 	})
 	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatalf("reset: %v, %+v", err, resp)

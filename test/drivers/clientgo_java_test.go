@@ -35,7 +35,9 @@ func TestClientGoDriverOnJava(t *testing.T) {
 func clientGoTwoOrderly(t *testing.T, g *clientGoTarget) {
 	topic := g.topic(t, 4)
 	group := g.group(t)
-	k := &orderChecker{t: t, moved: make(chan struct{}, 1000), next: map[int32]int64{}, owner: map[int32]string{}, busy: map[int32]bool{}}
+	k := &orderChecker{
+		t: t, moved: make(chan struct{}, 1000), next: map[int32]int64{}, owner: map[int32]string{}, busy: map[int32]bool{},
+	}
 	member := func(name string) *clientGoConsumer {
 		return g.receiver(t, &clientGoConsumer{got: make(chan driver.Received, 1000), fail: k.handler(name)}, topic, group, orderly)
 	}

@@ -57,7 +57,8 @@ func runClientGoFeatures(t *testing.T, g *clientGoTarget) {
 		"check after the producer": clientGoCheckByAnother, "requests": clientGoRequests, "orderly": withoutDuplicates(clientGoOrderly),
 		"broadcast": clientGoBroadcast, "SQL": clientGoSQL, "pull": clientGoPull, "retry": withoutDuplicates(clientGoRetry),
 		"no queue left": clientGoNoQueueLeft, "rewind": clientGoRewind,
-		"leaving push": clientGoLeaving(driver.Push), "leaving pull": clientGoLeaving(driver.Pull), "leaving orderly": clientGoLeaving(driver.Orderly),
+		"leaving push": clientGoLeaving(driver.Push), "leaving pull": clientGoLeaving(driver.Pull),
+		"leaving orderly": clientGoLeaving(driver.Orderly),
 	}
 	harness.RunConcurrently(t, 6, features, func(t *testing.T, feature func(*testing.T, *clientGoTarget)) { feature(t, g) })
 }
@@ -88,7 +89,8 @@ func newClientGoTarget(t *testing.T, names, broker string, java bool) *clientGoT
 	quiet := slog.New(slog.DiscardHandler)
 	g := &clientGoTarget{broker: broker, java: java, client: benchAccess.Client()}
 	var err error
-	if g.Driver, err = clientgo.New(driver.Options{Addresses: []string{names}, Log: quiet, User: benchUser.AccessKey, Password: benchUser.SecretKey}); err != nil {
+	if g.Driver, err = clientgo.New(driver.Options{Addresses: []string{names}, Log: quiet, User: benchUser.AccessKey,
+		Password: benchUser.SecretKey}); err != nil {
 		t.Fatal(err)
 	}
 	if g.admin, err = wire.NewAdmin(wire.Options{NameServers: []string{names}, Log: quiet, Access: benchAccess}); err != nil {
@@ -222,7 +224,9 @@ func (g *clientGoTarget) consumer(t *testing.T, topic, group string, change ...f
 	return g.receiver(t, &clientGoConsumer{got: make(chan driver.Received, 1000)}, topic, group, change...)
 }
 
-func (g *clientGoTarget) receiver(t *testing.T, r *clientGoConsumer, topic, group string, change ...func(*driver.ConsumerConfig)) *clientGoConsumer {
+func (g *clientGoTarget) receiver(
+	t *testing.T, r *clientGoConsumer, topic, group string, change ...func(*driver.ConsumerConfig),
+) *clientGoConsumer {
 	t.Helper()
 	r.t = t
 	cfg := driver.ConsumerConfig{Group: group, Instance: g.name("consumer"), Topic: topic, Threads: 4, Handle: r.handle}

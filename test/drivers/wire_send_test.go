@@ -97,7 +97,9 @@ func (w *wireTarget) transactions() {
 	w.close(first.Producer) // before the broker's check
 	second := w.producer(topic, func(c *driver.ProducerConfig) { c.Transaction, c.Instance = true, w.name("second") })
 	w.await("both that are committed", func() bool { return slices.Contains(box.bodies(), "committed later") })
-	second.send(&driver.Message{Topic: topic, Body: []byte("last"), Queue: -1, Transaction: driver.TxUnknown, Check: driver.TxCommit})
+	second.send(&driver.Message{
+		Topic: topic, Body: []byte("last"), Queue: -1, Transaction: driver.TxUnknown, Check: driver.TxCommit,
+	})
 	w.await("the last one, asked for after the others", func() bool { return slices.Contains(box.bodies(), "last") })
 	got := box.bodies()
 	if w.java { // Java commits twice if a response arrives after its next check

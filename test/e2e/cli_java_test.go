@@ -13,14 +13,16 @@ import (
 
 func TestNodeFaultsOnJava(t *testing.T) {
 	t.Parallel()
-	injectNodeFaults(t, harness.StartCluster(t, "java-single", nil), faults.Kill, faults.Freeze) // a clean stop would take half a minute
+	// a clean stop would take half a minute
+	injectNodeFaults(t, harness.StartCluster(t, "java-single", nil), faults.Kill, faults.Freeze)
 }
 
 // TestRunOnJava runs the smoke workload against Java's broker, with access control and TLS.
 func TestRunOnJava(t *testing.T) {
 	t.Parallel()
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--profile", "java-single",
-		"--set", "java.heap=512m", "--set", "java.warmUp=false", "--set", "phases.warm-up.duration=1s", "--set", "phases.rush.duration=1s", "--set", "tls=true",
+		"--set", "java.heap=512m", "--set", "java.warmUp=false", "--set", "phases.warm-up.duration=1s", "--set",
+		"phases.rush.duration=1s", "--set", "tls=true",
 		"--set", "accessKey=bench", "--set", "broker.authenticationEnabled=true", "--set", "broker.authorizationEnabled=true")...)
 	options := append(harness.JVMOptions(t), "-Dtls.server.mode=enforcing", "-Dtls.enable=true")
 	c.Env = append(c.Env, "JAVA_TOOL_OPTIONS="+strings.Join(options, " "), "RMQBENCH_SECRET_KEY=hush")

@@ -61,13 +61,15 @@ func TestUsageErrors(t *testing.T) {
 		{"no workload", []string{"run"}, []string{"rmqbench run flashsale.yaml"}},
 		{"unknown workload", []string{"run", "flashsail.yaml"}, []string{"did you mean `flashsale.yaml`?"}},
 		{"profile", []string{"run", "smoke.yaml", "--profile", "go-singel"}, []string{"did you mean go-single?"}},
-		{"driver", []string{"run", "smoke.yaml", "--driver", "pulsar"}, []string{"one of client-go, client-grpc, grpc, wire, amqp, amqp091, kafka"}},
+		{"driver", []string{"run", "smoke.yaml", "--driver", "pulsar"},
+			[]string{"one of client-go, client-grpc, grpc, wire, amqp, amqp091, kafka"}},
 		{"repeat", []string{"run", "smoke.yaml", "--repeat", "0"}, []string{"--repeat"}},
 		{"workload set", []string{"run", "smoke.yaml", "--set", "phases.rsh.duration=1s"}, []string{"did you mean `rush`?"}},
 		{"our setting", []string{"run", "smoke.yaml", "--set", "broker.brokerIP1=1.1.1.1"}, []string{"set by rmqbench itself"}},
 		{"heap of Go", []string{"run", "smoke.yaml", "--set", "java.heap=1g"}, []string{"applies only to profiles with Java nodes"}},
 		{"external without address", []string{"run", "smoke.yaml", "--profile", "external"}, []string{"--namesrv HOST:PORT"}},
-		{"external address", []string{"run", "smoke.yaml", "--profile", "external", "--set", "namesrv=here"}, []string{`"here" is not an address`}},
+		{"external address", []string{"run", "smoke.yaml", "--profile", "external", "--set", "namesrv=here"},
+			[]string{`"here" is not an address`}},
 		{"out below a file", []string{"run", "smoke.yaml", "--out", "/dev/null/x"}, []string{"/dev/null", "--out"}},
 		{"report of nothing", []string{"report", "nowhere"}, []string{"nowhere"}},
 		{"compare one", []string{"compare", "nowhere"}, []string{"two"}},
@@ -169,11 +171,13 @@ func TestRun(t *testing.T) {
 func checkCompleteRun(t *testing.T, rec *results.Record, driver string) {
 	t.Helper()
 	run := rec.Run
-	if run.Driver != driver || run.Profile.Name == "" || run.Environment.Cores == 0 || run.Workload.Name != "smoke" || run.Tool.Go == "" {
+	if run.Driver != driver || run.Profile.Name == "" || run.Environment.Cores == 0 || run.Workload.Name != "smoke" ||
+		run.Tool.Go == "" {
 		t.Errorf("who and what: driver %s, %+v, %+v, %+v", run.Driver, run.Profile, run.Environment, run.Tool)
 	}
 	l := run.Ledger
-	if l.Acked == 0 || l.Sent+run.Generator.Dropped < 1000 || l.Acked+l.Failed+l.Unknown != l.Sent || l.Lost != 0 || l.Received < l.Acked {
+	if l.Acked == 0 || l.Sent+run.Generator.Dropped < 1000 || l.Acked+l.Failed+l.Unknown != l.Sent || l.Lost != 0 ||
+		l.Received < l.Acked {
 		t.Errorf("ledger %+v", l)
 	}
 	if len(run.Nodes) < 2 || len(rec.Points) < 2 || len(rec.Problems) != 0 {

@@ -52,22 +52,29 @@ type tenant struct {
 
 func newTenant(t *testing.T, name, nameServer, addr string) *tenant {
 	t.Helper()
-	n := &tenant{t, name, nameServer, addr, wire.Access{Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"}}, true}
+	n := &tenant{
+		t, name, nameServer, addr, wire.Access{Credentials: &protocol.Credentials{AccessKey: "root", SecretKey: "root-secret"}}, true,
+	}
 	operator, err := wire.NewAdmin(wire.Options{NameServers: []string{nameServer}, Access: n.root})
 	n.must(err)
 	defer operator.Close()
 	n.must(n.broker().CreateTopic(t.Context(), &protocol.CreateTopicRequestHeader{
 		Topic: name + "%orders", DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: 2, WriteQueueNums: 2,
-		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag, Attributes: protocol.Some("+message.type=NORMAL"),
+		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag,
+		Attributes: protocol.Some("+message.type=NORMAL"),
 	}))
-	entries := []protocol.PolicyEntryInfo{{Resource: "Topic:" + name + "%orders", Actions: []string{"Pub", "Sub"}, Decision: "Allow"}}
+	entries := []protocol.PolicyEntryInfo{
+		{Resource: "Topic:" + name + "%orders", Actions: []string{"Pub", "Sub"}, Decision: "Allow"},
+	}
 	for _, group := range []string{"all", "paid", "new"} {
 		_, err := operator.CreateGroup(t.Context(), driver.GroupConfig{Name: name + "%" + group})
 		n.must(err)
-		entries = append(entries, protocol.PolicyEntryInfo{Resource: "Group:" + name + "%" + group, Actions: []string{"Sub"}, Decision: "Allow"})
+		entries = append(entries,
+			protocol.PolicyEntryInfo{Resource: "Group:" + name + "%" + group, Actions: []string{"Sub"}, Decision: "Allow"})
 	}
 	n.must(n.broker().CreateUser(t.Context(), &protocol.UserInfo{Username: name, Password: "hush", UserType: "Normal"}))
-	n.must(n.broker().CreateACL(t.Context(), &protocol.ACLInfo{Subject: "User:" + name, Policies: []protocol.PolicyInfo{{PolicyType: "Custom", Entries: entries}}}))
+	n.must(n.broker().CreateACL(t.Context(),
+		&protocol.ACLInfo{Subject: "User:" + name, Policies: []protocol.PolicyInfo{{PolicyType: "Custom", Entries: entries}}}))
 	return n
 }
 
@@ -96,7 +103,9 @@ func (n *tenant) sendForeign(body string, sysFlag int32) {
 func (n *tenant) command(driverName string, sets ...string) *command {
 	n.t.Helper()
 	args := []string{"run", "my.yaml", "--profile", "external", "--driver", driverName, "--out", "one", "--yes"}
-	common := []string{"namesrv=" + n.nameServer, "provision=false", "namespace=" + n.name, "accessKey=" + n.name, "tls=" + strconv.FormatBool(n.tls)}
+	common := []string{
+		"namesrv=" + n.nameServer, "provision=false", "namespace=" + n.name, "accessKey=" + n.name, "tls=" + strconv.FormatBool(n.tls),
+	}
 	for _, set := range append(common, sets...) {
 		args = append(args, "--set", set)
 	}
@@ -120,7 +129,8 @@ func (n *tenant) wantComplete(c *command, foreign int64) {
 	n.t.Helper()
 	c.run(n.t, 0)
 	run := &c.record(n.t, "one").Run
-	if l := run.Ledger; l.Acked != 100 || l.Lost+l.Left+l.Duplicated+l.Corrupt != 0 || l.Foreign != foreign || len(l.Violations) > 0 {
+	if l := run.Ledger; l.Acked != 100 || l.Lost+l.Left+l.Duplicated+l.Corrupt != 0 || l.Foreign != foreign ||
+		len(l.Violations) > 0 {
 		n.t.Errorf("want %d foreign messages: %+v", foreign, l)
 	}
 	if !run.Profile.ClientOnly || !slices.Contains(run.Ledger.NotChecked, "dead") {
@@ -140,7 +150,8 @@ func (n *tenant) checkBacklog(driverName string) {
 func securedCluster(t *testing.T, proxy bool) *refbroker.Cluster {
 	t.Helper()
 	c, err := refbroker.Start(t.Context(), refbroker.Config{Proxy: proxy, Broker: map[string]string{
-		"authenticationEnabled": "true", "authorizationEnabled": "true", "initAuthenticationUser": `{"username":"root","password":"root-secret"}`,
+		"authenticationEnabled": "true", "authorizationEnabled": "true",
+		"initAuthenticationUser":   `{"username":"root","password":"root-secret"}`,
 		"waitTimeMillsInSendQueue": "60000", "osPageCacheBusyTimeOutMills": "60000", // a busy machine must not cause rejections
 		"innerClientAuthenticationCredentials": `{"accessKey":"node","secretKey":"node-secret"}`,
 	}})
@@ -236,16 +247,20 @@ func TestClientOnlyRefusals(t *testing.T) {
 	n := newTenant(t, "shop", c.NameServer(), c.Brokers()[0].Addr)
 	newTenant(t, "bank", c.NameServer(), n.addr)
 	n.wantRefusal(n.command("client-go", "namespace=typo"), "typo%orders", "TOPIC_NOT_EXIST", "updateTopic")
-	n.wantRefusal(n.command("client-go", "namespace=bank", "consumers={}"), "has no permission to access Topic:bank%orders", "need Pub")
+	n.wantRefusal(n.command("client-go", "namespace=bank", "consumers={}"),
+		"has no permission to access Topic:bank%orders", "need Pub")
 	n.wantRefusal(n.command("wire", "consumers={other: {topic: orders}}"), "has no permission to access Group:shop%other")
 	provisioning := n.command("wire", "provision=true")
 	n.wantRefusal(provisioning, "has no permission", "--set provision=false")
 	if strings.Contains(provisioning.stderr.String(), "may be left on the cluster") {
 		t.Errorf("nothing was created: %s", provisioning.stderr)
 	}
-	n.wantRefusal(n.command("wire", "endpoint="+c.RemotingProxy(), "producers.shop.delay={level: 1}"), "accepts messages of type NORMAL", "message.type")
-	n.wantRefusal(n.command("wire", "phases.rush.events=[{rewind: {group: all, to: first}}]"), "rewinds, which client-only mode does not offer")
-	n.wantRefusal(n.command("wire", "consumers={all: {topic: orders, sql: TAGS = 'paid'}}"), "has an SQL filter", "allowSharedGroups=all")
+	n.wantRefusal(n.command("wire", "endpoint="+c.RemotingProxy(), "producers.shop.delay={level: 1}"),
+		"accepts messages of type NORMAL", "message.type")
+	n.wantRefusal(n.command("wire", "phases.rush.events=[{rewind: {group: all, to: first}}]"),
+		"rewinds, which client-only mode does not offer")
+	n.wantRefusal(n.command("wire", "consumers={all: {topic: orders, sql: TAGS = 'paid'}}"), "has an SQL filter",
+		"allowSharedGroups=all")
 	n.wantRefusal(n.command("wire", "broker={flushDiskType: SYNC_FLUSH}"), "cannot be verified in client-only mode")
 	table, err := n.broker().TopicConfigs(t.Context())
 	if _, created := table.TopicConfigTable["typo%orders"]; err != nil || created {
@@ -277,7 +292,8 @@ func TestClientOnlyMembers(t *testing.T) {
 	n.must(err)
 	defer member.Close(t.Context())
 	running.wait(t, 1)
-	if v := running.record(t, "one").Run.Verdict; v.Status != results.Incomplete || !strings.Contains(v.Reasons[0], "application joined") {
+	if v := running.record(t, "one").Run.Verdict; v.Status != results.Incomplete ||
+		!strings.Contains(v.Reasons[0], "application joined") {
 		t.Errorf("%+v", v)
 	}
 	n.wantRefusal(n.command("wire"), "shop%all has other members", "@application")

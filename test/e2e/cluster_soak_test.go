@@ -31,7 +31,8 @@ func TestSoakPartitionedMaster(t *testing.T) {
 	if why := p.Unsupported(string(faults.Partition)).Text; why != "" {
 		t.Skip(why)
 	}
-	checkFailover(t, startReplicated(t, "go-controller", faults.Partition), faults.Fault{Action: faults.Partition, Target: "master of broker-a"})
+	checkFailover(t, startReplicated(t, "go-controller", faults.Partition),
+		faults.Fault{Action: faults.Partition, Target: "master of broker-a"})
 }
 
 // Nothing that was acknowledged is lost, whatever is done to the nodes and to the
@@ -60,7 +61,8 @@ func TestSoakWarmUp(t *testing.T) {
 	c := rmqbench(t, smoke("--driver", "wire", "--out", "one", "--profile", "java-single", "--set", "java.heap=512m")...)
 	c.run(t, 0)
 	run := c.record(t, "one").Run
-	if warm := run.Profile.Settings["java.warmUp"]; !strings.HasSuffix(warm, "s of load before the run") || run.Ledger.Foreign != 0 || run.Ledger.Lost != 0 {
+	if warm := run.Profile.Settings["java.warmUp"]; !strings.HasSuffix(warm, "s of load before the run") ||
+		run.Ledger.Foreign != 0 || run.Ledger.Lost != 0 {
 		t.Errorf("warmed up by %q, %+v", warm, run.Ledger)
 	}
 }

@@ -95,7 +95,9 @@ func TestGoSlaveIsNotPromoted(t *testing.T) {
 
 func checkNoFailover(t *testing.T, c profiles.Cluster) {
 	t.Helper()
-	before := awaitGroup(t, c, "a master and its slave", func(g profiles.Group) bool { return g.Master != "" && len(g.Replicas) == 2 })
+	before := awaitGroup(t, c, "a master and its slave", func(g profiles.Group) bool {
+		return g.Master != "" && len(g.Replicas) == 2
+	})
 	e := injectFault(t, c, faults.Fault{Action: faults.Kill, Target: "master of broker-a"})
 	gone := awaitGroup(t, c, "the master is missed", func(g profiles.Group) bool { return g.Master == "" && len(g.Replicas) > 0 })
 	if len(gone.Replicas) != 1 || gone.Replicas[0].ID == 0 {

@@ -13,7 +13,8 @@ import (
 	"rmqbench/test/internal/harness"
 )
 
-// TestSoakDeriveRoundTrip runs the flash sale, derives a workload from its topic, runs that, and compares what the broker has stored.
+// TestSoakDeriveRoundTrip runs the flash sale, derives a workload from its topic, runs that, and compares what the
+// broker has stored.
 func TestSoakDeriveRoundTrip(t *testing.T) {
 	for _, profile := range []string{"go-single", "java-single"} {
 		t.Run(profile, func(t *testing.T) {
@@ -51,7 +52,8 @@ phases: {load: {messages: 10_000_000, arrivals: {closedLoop: {concurrency: 4}}}}
 	}
 }
 
-// metrics returns the messages in each whole window of 5 s since the first message, the quartiles of the sizes, and the shares of the tags.
+// metrics returns the messages in each whole window of 5 s since the first message, the quartiles of the sizes, and the
+// shares of the tags.
 func (all traffic) metrics() map[string]float64 {
 	const window = 5 * time.Second
 	m := map[string]float64{}

@@ -28,9 +28,12 @@ func TestDerive(t *testing.T) {
 	planned := plan.Phases[0].Arrivals[0].Planned(plan.Phases[0].Duration)
 	records := plan.Producers[0].Content.Records
 	if math.Round(planned) != float64(len(stored.sizes)) || len(records) != len(stored.sizes) || len(plan.Consumers) != 2 {
-		t.Errorf("%g messages, %d records and the groups %+v, for %d stored messages", planned, len(records), plan.Consumers, len(stored.sizes))
+		t.Errorf("%g messages, %d records and the groups %+v, for %d stored messages", planned, len(records), plan.Consumers,
+			len(stored.sizes))
 	}
-	for args, want := range map[string]string{"orders --between -2h,-1h": "it has messages from", "order": "the cluster has no topic order"} {
+	for args, want := range map[string]string{
+		"orders --between -2h,-1h": "it has messages from", "order": "the cluster has no topic order",
+	} {
 		c := rmqbench(t, strings.Fields("init --namesrv "+s.nameServer+" --from-topic "+args)...)
 		c.run(t, 2)
 		c.wantStderrLine(t, want)
@@ -48,7 +51,8 @@ func newSource(t *testing.T, c profiles.Cluster, args ...string) *source {
 func (s *source) run(t *testing.T, workload, topic string, groups []string, args ...string) {
 	s.create(t, topic, 8, groups...)
 	s.prepare(t, workload, slices.Concat([]string{"--driver", "wire",
-		"--set", "thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]", "--set", "limits.lateness=1m", "--set", "phases.drain.duration=5m",
+		"--set", "thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]", "--set",
+		"limits.lateness=1m", "--set", "phases.drain.duration=5m",
 	}, args)...).run(t, 0)
 }
 
@@ -65,7 +69,8 @@ func (s *source) derive(t *testing.T, args ...string) string {
 	c := rmqbench(t, append([]string{"init", "--from-topic", "orders", "--namesrv", s.nameServer}, args...)...)
 	c.run(t, 0)
 	t.Log(c.stdout)
-	if offsetsAfter, namesAfter := state(); !reflect.DeepEqual(offsets.OffsetTable, offsetsAfter.OffsetTable) || !slices.Equal(names, namesAfter) {
+	if offsetsAfter, namesAfter := state(); !reflect.DeepEqual(offsets.OffsetTable, offsetsAfter.OffsetTable) ||
+		!slices.Equal(names, namesAfter) {
 		t.Errorf("the broker had %v and %q, and now has %v and %q", offsets, names, offsetsAfter, namesAfter)
 	}
 	return filepath.Join(c.dir, "orders.yaml")

@@ -86,7 +86,8 @@ func TestFaultByCommands(t *testing.T) {
 	// store's lock, and a broker that is started meanwhile exits at once.
 	kill := fmt.Sprintf("kill -9 %d; while kill -0 %[1]d 2>/dev/null; do sleep 0.05; done", node.PID)
 	profile := filepath.Join(dir, "staging.yaml")
-	text := fmt.Sprintf("{name: staging, kind: external, namesrv: [%q], nodes: [{name: one, role: broker, address: %q, kill: %q, start: %q}]}\n",
+	text := fmt.Sprintf(
+		"{name: staging, kind: external, namesrv: [%q], nodes: [{name: one, role: broker, address: %q, kill: %q, start: %q}]}\n",
 		cluster.NameServers()[0], node.Address, kill, fmt.Sprintf("HOME=%s %s & echo $! >%s", node.Data, node.Command, pid))
 	if err := os.WriteFile(profile, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -112,7 +113,8 @@ func TestFaultByCommands(t *testing.T) {
 		len(live.Cluster) != 2 || live.Cluster[0].Name != "one" || live.Cluster[1].Up != nil {
 		t.Errorf("events %+v, nodes %+v", live.Events, live.Cluster)
 	}
-	if len(run.Faults) != 1 || run.Faults[0].Node != "one" || run.Faults[0].Broker != "broker-a" || slices.Contains(run.Faults[0].Open, "client") || run.Ledger.Acked == 0 {
+	if len(run.Faults) != 1 || run.Faults[0].Node != "one" || run.Faults[0].Broker != "broker-a" ||
+		slices.Contains(run.Faults[0].Open, "client") || run.Ledger.Acked == 0 {
 		t.Errorf("faults %+v, ledger %+v", run.Faults, run.Ledger)
 	}
 }

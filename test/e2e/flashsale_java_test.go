@@ -23,8 +23,10 @@ import (
 func TestFlashSaleThroughJavaProxy(t *testing.T) {
 	t.Parallel()
 	flashSaleThroughProxy(t, harness.Profile(t, "java-proxy", nil), []string{"grpc", "client-grpc"},
-		"--set", "scale=0.05", "--set", "intensity=0.1", "--set", "thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]", "--set", "limits.lateness=1m",
-		"--set", "limits.drops=100%", "--set", "phases.drain.duration=2m", "--set", "phases.warm-up.duration=1s", "--set", "producers.shop.timeout=1m", "--set", "producers.shop.count=2")
+		"--set", "scale=0.05", "--set", "intensity=0.1", "--set",
+		"thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]", "--set", "limits.lateness=1m",
+		"--set", "limits.drops=100%", "--set", "phases.drain.duration=2m", "--set", "phases.warm-up.duration=1s", "--set",
+		"producers.shop.timeout=1m", "--set", "producers.shop.count=2")
 }
 
 // flashSaleThroughProxy runs flashsale.yaml with each driver in turn, and requires a valid run that loses nothing.

@@ -223,7 +223,8 @@ func TestKilledCoordinator(t *testing.T) {
 // One pair of generators serves all runs of a comparison, and a gate accepts those runs.
 func TestCompareWithGenerators(t *testing.T) {
 	t.Parallel()
-	c := distributed(t, "compare", "smoke.yaml", "--driver", "wire", "--vary", "intensity=0.5,1", "--repeat", "1", "--cool-down", "0s",
+	c := distributed(t, "compare", "smoke.yaml", "--driver", "wire", "--vary", "intensity=0.5,1", "--repeat", "1",
+		"--cool-down", "0s",
 		"--set", "scale=0.2")
 	c.run(t, 0)
 	dirs, _ := runner.Find(filepath.Join(c.dir, "one"))

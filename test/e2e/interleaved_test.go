@@ -13,13 +13,15 @@ import (
 // and --resume repeats nothing, also if `run` resumes what `compare` made.
 func TestInterleavedRuns(t *testing.T) {
 	t.Parallel()
-	args := smoke("--profile", "go-single", "--driver", "wire,client-go", "--repeat", "2", "--out", "turns", "--resume", "--set", "scale=0.2")
+	args := smoke("--profile", "go-single", "--driver", "wire,client-go", "--repeat", "2", "--out", "turns", "--resume",
+		"--set", "scale=0.2")
 	c := rmqbench(t, append([]string{"compare", "--cool-down", "0s"}, args[1:]...)...)
 	c.start(t)
 	_ = c.Wait() // a busy machine makes runs invalid, which does not matter here
 	var before []os.FileInfo
 	for _, run := range []string{"go-single-wire/1", "go-single-wire/2", "go-single-client-go/1", "go-single-client-go/2"} {
-		if rec := c.record(t, "turns/"+run); rec.Run.Ledger.Acked == 0 || rec.Run.Driver != strings.TrimPrefix(filepath.Dir(run), "go-single-") {
+		if rec := c.record(t, "turns/"+run); rec.Run.Ledger.Acked == 0 ||
+			rec.Run.Driver != strings.TrimPrefix(filepath.Dir(run), "go-single-") {
 			t.Errorf("%s: driver %s, ledger %+v", run, rec.Run.Driver, rec.Run.Ledger)
 		}
 		info, err := os.Stat(filepath.Join(c.dir, "turns", run, "run.json"))
@@ -41,7 +43,8 @@ func TestInterleavedRuns(t *testing.T) {
 	again.start(t)
 	_ = again.Wait()
 	for i, run := range []string{"go-single-wire/1", "go-single-wire/2", "go-single-client-go/1", "go-single-client-go/2"} {
-		if info, err := os.Stat(filepath.Join(c.dir, "turns", run, "run.json")); err != nil || !info.ModTime().Equal(before[i].ModTime()) {
+		if info, err := os.Stat(filepath.Join(c.dir, "turns", run, "run.json")); err != nil ||
+			!info.ModTime().Equal(before[i].ModTime()) {
 			t.Errorf("%s was made again (%v)", run, err)
 		}
 	}
@@ -51,7 +54,8 @@ func TestInterleavedRuns(t *testing.T) {
 // once for both.
 func TestWorkloadsShareTarget(t *testing.T) {
 	t.Parallel()
-	c := rmqbench(t, "compare", "smoke", "request", "--profiles", "go-single,go-2m-2s-async", "--driver", "wire", "--repeat", "1", "--cool-down", "0s",
+	c := rmqbench(t, "compare", "smoke", "request", "--profiles", "go-single,go-2m-2s-async", "--driver", "wire",
+		"--repeat", "1", "--cool-down", "0s",
 		"--out", "both", "--set", "scale=0.1")
 	c.start(t)
 	_ = c.Wait() // a busy machine makes runs invalid, which does not matter here

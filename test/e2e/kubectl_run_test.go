@@ -27,7 +27,8 @@ func (k *fakeCluster) wantDeleted(t *testing.T) {
 	if err := decodeStrictly(k.read("coordinator"), &job); err != nil || job.Name == "" {
 		return
 	}
-	want := "--context=prod --namespace=bench delete job " + job.Name + " " + strings.Replace(job.Name, "coordinator", "generator", 1)
+	want := "--context=prod --namespace=bench delete job " + job.Name + " " + strings.Replace(job.Name, "coordinator",
+		"generator", 1)
 	if calls := k.read("calls"); !strings.HasSuffix(calls, want+" --ignore-not-found --wait=false\n") {
 		t.Errorf("the calls do not end with %q:\n%s", want, calls)
 	}
@@ -45,21 +46,25 @@ func TestKubernetesDryRun(t *testing.T) {
 	if len(manifests) != 3 {
 		t.Fatalf("want 3 manifests:\n%s", c.stdout)
 	}
-	err := errors.Join(decodeStrictly(manifests[0], &coordinator), decodeStrictly(manifests[1], &secret), decodeStrictly(manifests[2], &generators))
+	err := errors.Join(decodeStrictly(manifests[0], &coordinator), decodeStrictly(manifests[1], &secret),
+		decodeStrictly(manifests[2], &generators))
 	if err != nil {
 		t.Fatal(err)
 	}
 	spec := generators.Spec
 	pod := generators.Spec.Template.Spec
 	for what, holds := range map[string]bool{
-		"kubectl is not run":       k.read("calls") == "",
-		"secrets are concealed":    len(secret.StringData) == 2 && !regexp.MustCompile(`hush|[A-Z2-7]{26}`).MatchString(c.stdout.String()),
-		"the flags apply":          generators.Namespace == "on" && pod.Containers[0].Resources.Requests.Cpu().Value() == 3,
-		"all generators run":       *spec.CompletionMode == batchv1.IndexedCompletion && *spec.Completions == 2 && *spec.Parallelism == 2,
-		"pods fail independently":  spec.BackoffLimit == nil && *spec.BackoffLimitPerIndex == 0,
-		"pods have no rights":      !*pod.AutomountServiceAccountToken,
-		"the coordinator owns all": secret.OwnerReferences[0].Name == coordinator.Name && generators.OwnerReferences[0].Name == coordinator.Name,
-		"the owner expires":        coordinator.Spec.TTLSecondsAfterFinished != nil && coordinator.Spec.ActiveDeadlineSeconds != nil,
+		"kubectl is not run": k.read("calls") == "",
+		"secrets are concealed": len(secret.StringData) == 2 &&
+			!regexp.MustCompile(`hush|[A-Z2-7]{26}`).MatchString(c.stdout.String()),
+		"the flags apply": generators.Namespace == "on" && pod.Containers[0].Resources.Requests.Cpu().Value() == 3,
+		"all generators run": *spec.CompletionMode == batchv1.IndexedCompletion && *spec.Completions == 2 &&
+			*spec.Parallelism == 2,
+		"pods fail independently": spec.BackoffLimit == nil && *spec.BackoffLimitPerIndex == 0,
+		"pods have no rights":     !*pod.AutomountServiceAccountToken,
+		"the coordinator owns all": secret.OwnerReferences[0].Name == coordinator.Name &&
+			generators.OwnerReferences[0].Name == coordinator.Name,
+		"the owner expires": coordinator.Spec.TTLSecondsAfterFinished != nil && coordinator.Spec.ActiveDeadlineSeconds != nil,
 	} {
 		if !holds {
 			t.Errorf("want that %s:\n%s", what, c.stdout)
@@ -83,12 +88,15 @@ func TestKubernetesStartErrors(t *testing.T) {
 		code      int
 		want      string
 	}{
-		"no kubectl":    {env: []string{"PATH="}, code: 2, want: "kubectl is not on the PATH"},
-		"no kubeconfig": {k: fakeCluster{Fail: map[string]string{"config": "no context"}}, code: 2, want: "--context (kubectl config: no context)"},
-		"no API server": {k: fakeCluster{Fail: map[string]string{"create": "refused"}}, code: 1, want: `context "prod": kubectl create: refused`},
-		"rights":        {k: fakeCluster{Denied: []string{"secrets", "events"}}, code: 2, want: "namespace bench: create secrets, list events;"},
-		"quantity":      {args: []string{"--memory", "2GB"}, code: 2, want: "--memory 2GB: want a quantity"},
-		"bytes":         {args: []string{"--memory", "500m"}, code: 2, want: "--memory 500m: want a quantity"},
+		"no kubectl": {env: []string{"PATH="}, code: 2, want: "kubectl is not on the PATH"},
+		"no kubeconfig": {k: fakeCluster{Fail: map[string]string{"config": "no context"}}, code: 2,
+			want: "--context (kubectl config: no context)"},
+		"no API server": {k: fakeCluster{Fail: map[string]string{"create": "refused"}}, code: 1,
+			want: `context "prod": kubectl create: refused`},
+		"rights": {k: fakeCluster{Denied: []string{"secrets", "events"}}, code: 2,
+			want: "namespace bench: create secrets, list events;"},
+		"quantity": {args: []string{"--memory", "2GB"}, code: 2, want: "--memory 2GB: want a quantity"},
+		"bytes":    {args: []string{"--memory", "500m"}, code: 2, want: "--memory 500m: want a quantity"},
 		"pod faults": {
 			k: fakeCluster{Denied: []string{"pods"}}, code: 2, want: "you may not list pods, delete pods in the namespace mq",
 			args: []string{"--allow-pod-faults", "--set", "pods.selector=app=mq", "--set", "pods.namespace=mq",
@@ -113,7 +121,9 @@ func TestKubernetesStartErrors(t *testing.T) {
 			code: 1, want: "example.com/rmqbench:1 is too old",
 		},
 		"crashed generator": {
-			k:    fakeCluster{Pods: map[string]string{"generator": containerJSON(`"terminated": {"exitCode": 3, "message": "x\u0000a\nb"}`)}},
+			k: fakeCluster{
+				Pods: map[string]string{"generator": containerJSON(`"terminated": {"exitCode": 3, "message": "x\u0000a\nb"}`)},
+			},
 			code: 1, want: "pod p exited with code 3: a b",
 		},
 	} {
@@ -155,8 +165,10 @@ func (k *fakeCluster) quickRun(t *testing.T, duration string) *command {
 			t.Error(err)
 		}
 	})
-	return k.command(t, "run", "--rate", "100/s", "--duration", duration, "--driver", "wire", "--namesrv", cluster.NameServer(), "--out", "run",
-		"--set", "limits.lateness=1m", "--set", "limits.drops=100%", "--set", "thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]")
+	return k.command(t, "run", "--rate", "100/s", "--duration", duration, "--driver", "wire", "--namesrv",
+		cluster.NameServer(), "--out", "run",
+		"--set", "limits.lateness=1m", "--set", "limits.drops=100%", "--set",
+		"thresholds=[lost == 0, {threshold: send.errorRate < 100%, replacesDefault: true}]")
 }
 
 func TestKubernetesRun(t *testing.T) {
@@ -189,7 +201,9 @@ func TestKubernetesLostPod(t *testing.T) {
 		want       string
 	}{
 		"out of memory": {
-			pod: "generator-1", pods: map[string]string{"generator": containerJSON(`"terminated": {"reason": "OOMKilled", "exitCode": 137}`)},
+			pod: "generator-1", pods: map[string]string{
+				"generator": containerJSON(`"terminated": {"reason": "OOMKilled", "exitCode": 137}`),
+			},
 			want: "generator 1: pod p ran out of memory (OOMKilled): raise --memory above 1Gi",
 		},
 		"evicted": {

@@ -204,7 +204,8 @@ func (k *fakeCluster) startPod(component string, index int, start func(*exec.Cmd
 		return err
 	}
 	container := job.Spec.Template.Spec.Containers[0]
-	cmd := exec.Command(k.Program, strings.Fields(strings.ReplaceAll(strings.Join(container.Command[1:], " "), ":7070", ":"+k.Port))...)
+	cmd := exec.Command(k.Program,
+		strings.Fields(strings.ReplaceAll(strings.Join(container.Command[1:], " "), ":7070", ":"+k.Port))...)
 	cmd.Env = []string{"TMPDIR=" + k.Dir, "JOB_COMPLETION_INDEX=" + strconv.Itoa(index)}
 	if container.EnvFrom[0].SecretRef.Name == secret.Name {
 		for key, value := range secret.StringData {

@@ -61,7 +61,8 @@ func libraryRun(t *testing.T, name string) {
 	run := &c.record(t, "one").Run
 	checkMessages(t, run)
 	for _, th := range run.Thresholds {
-		timed := strings.Contains(th.Expression, ".p") || strings.Contains(th.Expression, "rate") || strings.Contains(th.Expression, "catchUp") || strings.Contains(th.Expression, "Rate")
+		timed := strings.Contains(th.Expression, ".p") || strings.Contains(th.Expression, "rate") ||
+			strings.Contains(th.Expression, "catchUp") || strings.Contains(th.Expression, "Rate")
 		if !th.Passed && !timed {
 			t.Errorf("%s: it was %s", th.Expression, th.Actual)
 		}
@@ -72,7 +73,8 @@ func libraryRun(t *testing.T, name string) {
 func checkMessages(t *testing.T, run *results.Run) {
 	t.Helper()
 	l := run.Ledger
-	if run.Verdict.Status == results.Incomplete || l.Acked < 100 || l.Lost+l.Duplicated+l.Corrupt+l.Foreign+l.NotReplayed+l.Visible+l.Early != 0 {
+	if run.Verdict.Status == results.Incomplete || l.Acked < 100 ||
+		l.Lost+l.Duplicated+l.Corrupt+l.Foreign+l.NotReplayed+l.Visible+l.Early != 0 {
 		t.Errorf("verdict %+v, ledger %+v", run.Verdict, l)
 	}
 	for _, g := range l.Groups {
@@ -84,7 +86,8 @@ func checkMessages(t *testing.T, run *results.Run) {
 		if ev.Failed {
 			t.Errorf("%s of %s%s failed: %s", ev.What, ev.Group, ev.Target, ev.Result)
 		}
-		if r := ev.Rewind; r != nil && (r.Queues != 8 || r.Exact != 8 || r.Expected == 0 || r.Replayed != r.Expected || r.FirstMillis < 0) {
+		if r := ev.Rewind; r != nil &&
+			(r.Queues != 8 || r.Exact != 8 || r.Expected == 0 || r.Replayed != r.Expected || r.FirstMillis < 0) {
 			t.Errorf("rewind of %s: %+v", ev.Group, r)
 		}
 	}

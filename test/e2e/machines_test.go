@@ -49,14 +49,17 @@ wait $coordinator
 func TestGeneratorsOnOtherMachines(t *testing.T) {
 	t.Parallel()
 	isolated := func(script string) *exec.Cmd { // all processes in the namespaces end with the script
-		return exec.CommandContext(t.Context(), "unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child", "sh", "-ec", script)
+		return exec.CommandContext(t.Context(), "unshare", "--map-root-user", "--net", "--pid", "--mount-proc",
+			"--kill-child", "sh", "-ec", script)
 	}
-	if out, err := isolated("ip link add type veth; ip link add lan type bridge; mount -t tmpfs tmpfs /run; ip netns add m").CombinedOutput(); err != nil {
+	if out, err := isolated(
+		"ip link add type veth; ip link add lan type bridge; mount -t tmpfs tmpfs /run; ip netns add m").CombinedOutput(); err != nil {
 		t.Skipf("this needs ip, and unshare with user namespaces: %v\n%s", err, out)
 	}
 	cmd := isolated(onThreeMachines)
 	cmd.Dir = t.TempDir()
-	cmd.Env = append(os.Environ(), "HOME="+cmd.Dir, "RMQBENCH="+harness.Program(t, "rmqbench"), "REFBROKER="+harness.Program(t, "refbroker"))
+	cmd.Env = append(os.Environ(), "HOME="+cmd.Dir, "RMQBENCH="+harness.Program(t, "rmqbench"),
+		"REFBROKER="+harness.Program(t, "refbroker"))
 	p := harness.Start(t, cmd)
 	if err := p.Wait(); err != nil {
 		t.Fatalf("%v\n%s", err, p.Output)

@@ -37,7 +37,10 @@ type command struct {
 
 // relaxedLimits keep a run valid on a machine that is too busy to keep the schedule, which these tests are not
 // about.
-var relaxedLimits = []string{"--set", "limits.lateness=1m", "--set", "limits.drops=100%", "--set", "thresholds.1={threshold: send.errorRate <= 100%, replacesDefault: true}", "--set", "phases.drain.duration=5m"}
+var relaxedLimits = []string{
+	"--set", "limits.lateness=1m", "--set", "limits.drops=100%", "--set",
+	"thresholds.1={threshold: send.errorRate <= 100%, replacesDefault: true}", "--set", "phases.drain.duration=5m",
+}
 
 // rmqbench prepares the program with a working directory that also holds its temporary files.
 func rmqbench(t *testing.T, args ...string) *command {

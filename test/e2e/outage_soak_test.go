@@ -38,10 +38,12 @@ func TestSoakOutages(t *testing.T) {
 				}))
 			})
 			t.Run("rolling", func(t *testing.T) {
-				harness.Must(t, runDrill(t, cluster, p, []disruption{{faults.Restart, "broker-a", 0}, {faults.Restart, "broker-b", 0}}, "--generators", "2"))
+				harness.Must(t,
+					runDrill(t, cluster, p, []disruption{{faults.Restart, "broker-a", 0}, {faults.Restart, "broker-b", 0}}, "--generators", "2"))
 			})
 			t.Run("stall", func(t *testing.T) {
-				c := startDrill(t, cluster, "--set", "rate=300/s", "--set", "limits.drops=100%", "--set", "thresholds.1={threshold: send.errorRate <= 100%, replacesDefault: true}")
+				c := startDrill(t, cluster, "--set", "rate=300/s", "--set", "limits.drops=100%", "--set",
+					"thresholds.1={threshold: send.errorRate <= 100%, replacesDefault: true}")
 				for _, length := range []time.Duration{2 * time.Second, 5 * time.Second, 2 * time.Second} {
 					signal(t, c.Process.Pid, syscall.SIGSTOP)
 					time.Sleep(length)

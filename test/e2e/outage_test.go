@@ -170,7 +170,8 @@ func runDrill(t *testing.T, cluster profiles.Cluster, p *probe, all []disruption
 		text := fmt.Sprintf("%s %s: the run saw %d ms at %d ms, and the probe %d ms at %d ms",
 			all[i].action, o.Broker, o.Millis, o.AtMillis, length.Milliseconds(), at)
 		t.Log(text)
-		if k != i || o.Broker != all[i].broker || max(o.AtMillis-at, at-o.AtMillis, o.Millis-length.Milliseconds(), length.Milliseconds()-o.Millis) > 100 {
+		if k != i || o.Broker != all[i].broker ||
+			max(o.AtMillis-at, at-o.AtMillis, o.Millis-length.Milliseconds(), length.Milliseconds()-o.Millis) > 100 {
 			problems = errors.Join(problems, errors.New(text))
 		}
 		if o.Open || o.Missing == nil || *o.Missing != 0 {

@@ -90,7 +90,8 @@ func startPrometheus(t *testing.T, target string) string {
 	t.Helper()
 	cmd := exec.Command("prometheus", "--config.file=p.yml", "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:0")
 	cmd.Dir = t.TempDir()
-	config := fmt.Sprintf("scrape_configs: [{job_name: rmqbench, scrape_interval: 500ms, static_configs: [{targets: [%q]}]}]", target)
+	config := fmt.Sprintf("scrape_configs: [{job_name: rmqbench, scrape_interval: 500ms, static_configs: [{targets: [%q]}]}]",
+		target)
 	if err := os.WriteFile(filepath.Join(cmd.Dir, "p.yml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}

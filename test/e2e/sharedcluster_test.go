@@ -31,7 +31,8 @@ func TestSharedCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Stop()
-	checkSharedCluster(t, 8, sharedCluster{nameServer: c.NameServer(), broker: c.Brokers()[0].Addr, endpoint: c.Proxy()}, "up", "down", "late")
+	checkSharedCluster(t, 8, sharedCluster{nameServer: c.NameServer(), broker: c.Brokers()[0].Addr, endpoint: c.Proxy()},
+		"up", "down", "late")
 }
 
 // sharedCluster is the cluster that a run shares with applications.
@@ -145,8 +146,9 @@ func (s *shop) await(what string, done func() bool) {
 
 // quickRun prepares a run on the shop's topic.
 func (s *shop) quickRun(args string, more ...string) *command {
-	return rmqbench(s.T, append(strings.Fields("run --out out --rate 20/s --set limits.lateness=1m --set producers.producer.timeout=1m "+
-		"--set producers.producer.tags=[test] --topic "+s.topic+" "+args), more...)...)
+	return rmqbench(s.T,
+		append(strings.Fields("run --out out --rate 20/s --set limits.lateness=1m --set producers.producer.timeout=1m "+
+			"--set producers.producer.tags=[test] --topic "+s.topic+" "+args), more...)...)
 }
 
 // neighborRun is a run that joins the shop's group.

@@ -40,7 +40,8 @@ func (s *source) create(t *testing.T, topic string, queues int, groups ...string
 
 // prepare returns a client-only run that has not been started.
 func (s *source) prepare(t *testing.T, workload string, args ...string) *command {
-	return rmqbench(t, append([]string{"run", workload, "--namesrv", s.nameServer, "--yes", "--set", "provision=false", "--out", "run"}, args...)...)
+	return rmqbench(t,
+		append([]string{"run", workload, "--namesrv", s.nameServer, "--yes", "--set", "provision=false", "--out", "run"}, args...)...)
 }
 
 // prepareText is prepare for the text of a workload.

@@ -30,8 +30,10 @@ broker: {flushDiskType: %s, flushIntervalCommitLog: 600000}
 
 func runStorageFault(t *testing.T, profile, fault, flushDiskType string, args ...string) *results.Run {
 	t.Helper()
-	c := rmqbench(t, append([]string{"run", "fault.yaml", "--profile", profile, "--driver", "wire", "--out", "one", "--quiet"}, args...)...)
-	if err := os.WriteFile(filepath.Join(c.dir, "fault.yaml"), fmt.Appendf(nil, storageFaultWorkload, fault, flushDiskType), 0o600); err != nil {
+	c := rmqbench(t,
+		append([]string{"run", "fault.yaml", "--profile", profile, "--driver", "wire", "--out", "one", "--quiet"}, args...)...)
+	if err := os.WriteFile(filepath.Join(c.dir, "fault.yaml"),
+		fmt.Appendf(nil, storageFaultWorkload, fault, flushDiskType), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c.start(t)
@@ -82,7 +84,8 @@ func TestPowerCut(t *testing.T) {
 func TestNodeDoesNotRecover(t *testing.T) {
 	t.Parallel()
 	// A broker repairs its log, and either copy of a table, but not both.
-	run := runStorageFault(t, "go-2m-2s-async", `{corrupt: slave of broker-a, damage: truncate, files: "store/config/topics.json*"}`, "ASYNC_FLUSH")
+	run := runStorageFault(t, "go-2m-2s-async",
+		`{corrupt: slave of broker-a, damage: truncate, files: "store/config/topics.json*"}`, "ASYNC_FLUSH")
 	if !hasReason(run, "did not recover") || !hasReason(run, "refbroker: start broker") ||
 		!strings.HasPrefix(run.Faults[0].Notes[0], "truncated store/config/topics.json") {
 		t.Errorf("%q; %q", run.Verdict.Reasons, run.Faults[0].Notes)

@@ -86,8 +86,9 @@ func TestClientCertificate(t *testing.T) {
 		return " --set tls=true --set tlsCert=" + name + ".pem --set tlsKey=" + name + ".key"
 	}
 	run := func(args string, code int) *command {
-		c := rmqbench(t, slices.Concat(strings.Fields("run --messages 25 --rate 100KB/s --size 1KB --out run --namesrv "+cluster.NameServer()+" "+args),
-			[]string{"--set", "limits.lateness=1m"})...)
+		c := rmqbench(t,
+			slices.Concat(strings.Fields("run --messages 25 --rate 100KB/s --size 1KB --out run --namesrv "+cluster.NameServer()+" "+args),
+				[]string{"--set", "limits.lateness=1m"})...)
 		c.run(t, code)
 		return c
 	}
@@ -146,9 +147,11 @@ var patientBroker = map[string]string{"waitTimeMillsInSendQueue": "60000", "osPa
 
 func (s *source) countCompressed(t *testing.T, topic string) (n int) {
 	for offset := range int64(len(s.read(t, topic).sizes)) {
-		response, err := s.admin.Node(s.broker).Do(t.Context(), protocol.NewRequest(protocol.CodePullMessage, &protocol.PullMessageRequestHeader{
-			ConsumerGroup: protocol.ToolsGroup, Topic: topic, QueueOffset: offset, MaxMsgNums: 1, SysFlag: protocol.PullSubscription, Subscription: "*",
-		}))
+		response, err := s.admin.Node(s.broker).Do(t.Context(),
+			protocol.NewRequest(protocol.CodePullMessage, &protocol.PullMessageRequestHeader{
+				ConsumerGroup: protocol.ToolsGroup, Topic: topic, QueueOffset: offset, MaxMsgNums: 1,
+				SysFlag: protocol.PullSubscription, Subscription: "*",
+			}))
 		harness.Must(t, err)
 		harness.Must(t, protocol.DecodeMessages(response.Body, func(m *protocol.Message) error {
 			n += int(m.SysFlag & protocol.SysFlagCompressed)
@@ -167,12 +170,14 @@ func TestProducersAloneConsumersAlone(t *testing.T) {
 topics: {orders: }
 producers: {shop: {count: 2, size: 100B, timeout: 1m}}
 phases: {load: {messages: 2000, arrivals: {closedLoop: {concurrency: 16}}}}`, "--driver", "wire")
-	_, err := s.admin.Node(s.broker).Do(t.Context(), &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte("of an application"),
-		Header: &protocol.SendMessageRequestHeader{ProducerGroup: "other", Topic: "orders", DefaultTopic: protocol.TopicAutoCreate}})
+	_, err := s.admin.Node(s.broker).Do(t.Context(),
+		&protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte("of an application"),
+			Header: &protocol.SendMessageRequestHeader{ProducerGroup: "other", Topic: "orders", DefaultTopic: protocol.TopicAutoCreate}})
 	harness.Must(t, err)
 
 	for _, name := range []string{"client-go", "wire"} {
-		workload := "topics: {orders: }\nconsumers: {" + name + ": }\nphases: {drain: {duration: 1m}}\nthresholds: [gaps == 0, drain.catchUp < 1m]"
+		workload := "topics: {orders: }\nconsumers: {" + name +
+			": }\nphases: {drain: {duration: 1m}}\nthresholds: [gaps == 0, drain.catchUp < 1m]"
 		refused := s.prepareText(t, workload, "--driver", name)
 		refused.run(t, 2)
 		refused.wantStderrLine(t, "allowSharedGroups="+name)

@@ -52,7 +52,8 @@ func TestVersionsOnJava(t *testing.T) {
 	}
 	dir := t.TempDir()
 	for name, text := range map[string]string{
-		"mine.yaml": "{name: mine, kind: java, java: {version: 5.5.0, heap: 1g}, nodes: [{name: n, role: namesrv}, {name: b, role: broker, conf: b.conf}]}",
+		"mine.yaml": "{name: mine, kind: java, java: {version: 5.5.0, heap: 1g}, nodes: [{name: n, role: namesrv}, {name: " +
+			"b, role: broker, conf: b.conf}]}",
 		// The pool is larger than the heap, which is the limit of direct memory without runbroker.sh's flags.
 		"b.conf": "brokerIP1 = 192.0.2.1\nstorePathRootDir=" + dir + "/store\nstorePathCommitLog=" + dir + "/store/log\n" +
 			"transientStorePoolEnable=true\ntransientStorePoolSize=3\nmappedFileSizeCommitLog=104857600\n",

@@ -124,7 +124,8 @@ func testReadTopic(f *fixture) {
 
 func testDeadLetters(f *fixture) {
 	reader := optional[driver.DeadLetterReader](f)
-	group := f.setUp(driver.TypeNormal, driver.ConsumerConfig{MaxReconsume: 1, Handle: func(*driver.Received) error { return errHandler }})
+	group := f.setUp(driver.TypeNormal,
+		driver.ConsumerConfig{MaxReconsume: 1, Handle: func(*driver.Received) error { return errHandler }})
 	f.join(group)
 	f.newProducer(driver.ProducerConfig{}).sendAll("m")
 	dead := &inbox{t: f.T}

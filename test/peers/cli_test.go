@@ -57,7 +57,9 @@ func newRun(t *testing.T, workload, profile string, args ...string) *command {
 	c.Stderr = &c.output
 	c.WaitDelay = 5 * time.Second
 	c.Env = append(os.Environ(), "LC_MESSAGES=C", "TMPDIR="+filepath.Join(c.Dir, "tmp"), c.marker())
-	harness.Must(t, errors.Join(os.Mkdir(filepath.Join(c.Dir, "tmp"), 0o755), os.WriteFile(filepath.Join(c.Dir, "w.yaml"), []byte(workload), 0o600)))
+	harness.Must(t,
+		errors.Join(os.Mkdir(filepath.Join(c.Dir, "tmp"), 0o755),
+			os.WriteFile(filepath.Join(c.Dir, "w.yaml"), []byte(workload), 0o600)))
 	return c
 }
 

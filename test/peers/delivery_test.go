@@ -48,7 +48,9 @@ func testContent(f *fixture) {
 		_, _ = random.Read(body)
 		bodies = append(bodies, string(body))
 		results[bodies[i]] = p.send(&driver.Message{
-			Body: body, Queue: -1, Tag: "tag" + n, Key: "key" + n, Properties: []driver.Property{{Name: driver.IdentityProperty, Value: "id" + n}},
+			Body: body, Queue: -1, Tag: "tag" + n, Key: "key" + n, Properties: []driver.Property{
+				{Name: driver.IdentityProperty, Value: "id" + n},
+			},
 		})
 	}
 	got := m.want(bodies...)
@@ -57,7 +59,8 @@ func testContent(f *fixture) {
 		sent := results[body]
 		n := strconv.Itoa(i)
 		r.Body = nil
-		if r.Topic != f.topic || r.Tag != "tag"+n || r.Key != "key"+n || r.Identity != "id"+n || r.Broker != "broker-a" || r.Attempt != 0 {
+		if r.Topic != f.topic || r.Tag != "tag"+n || r.Key != "key"+n || r.Identity != "id"+n || r.Broker != "broker-a" ||
+			r.Attempt != 0 {
 			f.Errorf("message %d: %+v", i, r)
 		}
 		if sent.Offset >= 0 && sent.Queue >= 0 && !f.pops() && (r.Offset != sent.Offset || r.Queue != sent.Queue) {

@@ -94,7 +94,9 @@ func testFilter(c driver.ConsumerConfig) func(*fixture) {
 		p := f.newProducer(driver.ProducerConfig{})
 		p.sendAll("plain")
 		for _, color := range [][2]string{{"blue", "cold"}, {"redwood", "dark"}, {"red", "warm"}, {"rose", "warm"}} {
-			p.send(&driver.Message{Body: []byte(color[0]), Queue: -1, Tag: color[0], Properties: []driver.Property{{Name: "shade", Value: color[1]}}})
+			p.send(&driver.Message{
+				Body: []byte(color[0]), Queue: -1, Tag: color[0], Properties: []driver.Property{{Name: "shade", Value: color[1]}},
+			})
 		}
 		m.want("red", "rose")
 		m.leave()
@@ -210,7 +212,9 @@ func testPriorities(f *fixture) {
 func testTopicCount(f *fixture) {
 	f.topicCount = 3
 	if limits := f.capabilities.CheckLimits; limits != nil {
-		plan := &workloads.Plan{Topics: []workloads.Topic{{Name: f.topic, Count: 3, Queues: 2}}, Consumers: []workloads.Consumer{{Topic: f.topic, Members: 1}}}
+		plan := &workloads.Plan{
+			Topics: []workloads.Topic{{Name: f.topic, Count: 3, Queues: 2}}, Consumers: []workloads.Consumer{{Topic: f.topic, Members: 1}},
+		}
 		if err := limits(plan); err != nil {
 			f.Skip(err)
 		}

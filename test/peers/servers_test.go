@@ -57,7 +57,8 @@ var peers = []peer{
 		system: "activemq", describe: amqp.Describe, newDriver: amqp.New, newAdmin: amqp.NewAdmin,
 		variants: defaults, keepsTopics: true, badSetting: "kahadb.journalDiskSyncStrategy",
 	},
-	{system: "artemis", describe: amqp.Describe, newDriver: amqp.New, newAdmin: amqp.NewAdmin, variants: defaults, badSetting: "journal-type"},
+	{system: "artemis", describe: amqp.Describe, newDriver: amqp.New, newAdmin: amqp.NewAdmin, variants: defaults,
+		badSetting: "journal-type"},
 }
 
 func kafkaSettings(relay string) map[string]string {
@@ -65,7 +66,8 @@ func kafkaSettings(relay string) map[string]string {
 		"advertised.listeners": "BROKER://" + relay, "listener.security.protocol.map": "BROKER:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
 		"sasl.enabled.mechanisms": "PLAIN", "sasl.mechanism.inter.broker.protocol": "PLAIN",
 		"listener.name.broker.plain.sasl.jaas.config": fmt.Sprintf(
-			"org.apache.kafka.common.security.plain.PlainLoginModule required username=%[1]q password=%[2]q user_%[1]s=%[2]q;", user, password),
+			"org.apache.kafka.common.security.plain.PlainLoginModule required username=%[1]q password=%[2]q user_%[1]s=%[2]q;",
+			user, password),
 	}
 }
 
@@ -126,16 +128,17 @@ func (p *peer) subject(t *testing.T, r *relay, client map[string]string) *subjec
 	options := driver.Options{System: p.system, Addresses: []string{r.address()}, User: user, Client: client, CompileSQL: compileSQL}
 	capabilities, err := p.describe(options)
 	harness.Must(t, err)
-	return &subject{capabilities: capabilities, relay: r, keepsTopics: p.keepsTopics, connect: func(password string) (driver.Driver, driver.Admin, error) {
-		o := options
-		o.Password = password
-		d, err := p.newDriver(o)
-		if err != nil {
-			return nil, nil, err
-		}
-		admin, err := p.newAdmin(o)
-		return d, admin, err
-	}}
+	return &subject{capabilities: capabilities, relay: r, keepsTopics: p.keepsTopics,
+		connect: func(password string) (driver.Driver, driver.Admin, error) {
+			o := options
+			o.Password = password
+			d, err := p.newDriver(o)
+			if err != nil {
+				return nil, nil, err
+			}
+			admin, err := p.newAdmin(o)
+			return d, admin, err
+		}}
 }
 
 func compileSQL(expression string) (driver.Selector, error) {

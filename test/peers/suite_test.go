@@ -91,7 +91,9 @@ func findGoroutines(label string, daemons []string) error {
 		return err
 	}
 	for stack := range strings.SplitSeq(profile.String(), "\n\n") {
-		if strings.Contains(stack, `"`+label+`"`) && !slices.ContainsFunc(daemons, func(d string) bool { return strings.Contains(stack, d) }) {
+		if strings.Contains(stack, `"`+label+`"`) && !slices.ContainsFunc(daemons, func(d string) bool {
+			return strings.Contains(stack, d)
+		}) {
 			return fmt.Errorf("still running: %s", stack)
 		}
 	}

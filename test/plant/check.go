@@ -115,7 +115,9 @@ func (s *scenario) diffRejections(r *report) []string {
 		return nil
 	}
 	if len(r.run.Rejections) != 1 {
-		return []string{fmt.Sprintf("%d kinds of rejections, %d rejections planted: %+v", len(r.run.Rejections), planted, r.run.Rejections)}
+		return []string{
+			fmt.Sprintf("%d kinds of rejections, %d rejections planted: %+v", len(r.run.Rejections), planted, r.run.Rejections),
+		}
 	}
 	got := r.run.Rejections[0]
 	first := time.Duration(got.First) * time.Millisecond
@@ -124,7 +126,9 @@ func (s *scenario) diffRejections(r *report) []string {
 		return []string{fmt.Sprintf("rejections: reported %+v, planted %d of code %d, %s", got, planted, code, rejectionRemark)}
 	}
 	if (first-r.truth.First).Abs() > rejectionSlack || (last-r.truth.Last).Abs() > rejectionSlack {
-		return []string{fmt.Sprintf("rejections: reported from %s to %s, planted from %s to %s", first, last, r.truth.First, r.truth.Last)}
+		return []string{
+			fmt.Sprintf("rejections: reported from %s to %s, planted from %s to %s", first, last, r.truth.First, r.truth.Last),
+		}
 	}
 	return nil
 }

@@ -29,11 +29,14 @@ func (s *scenario) correctReport() *report {
 	}
 	if s.kind != "" {
 		for _, m := range b.Planted {
-			r.run.Ledger.Violations = append(r.run.Ledger.Violations, results.Violation{Kind: s.kind, Producer: m.Producer, Sequence: m.Sequence})
+			r.run.Ledger.Violations = append(r.run.Ledger.Violations,
+				results.Violation{Kind: s.kind, Producer: m.Producer, Sequence: m.Sequence})
 		}
 	}
 	if s.fault.anomaly == reject {
-		r.run.Rejections = []results.Rejection{{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1000, Last: 1000}}
+		r.run.Rejections = []results.Rejection{
+			{Code: rejectionCode, Kind: rejectionKind, Remark: rejectionRemark, Count: 10, First: 1000, Last: 1000},
+		}
 	}
 	return r
 }

@@ -225,7 +225,9 @@ func (t *target) postpone(w *pendingSend, q *queue, m protocol.Message, miss tim
 	}
 	t.truth.Delayed++
 	w.replyUnrecorded(q, int64(t.truth.Delayed-1)) // its offset in the schedule topic
-	for _, name := range []string{protocol.PropDelay, protocol.PropTimerDeliverMs, protocol.PropTimerDelayMs, protocol.PropTimerDelaySec} {
+	for _, name := range []string{
+		protocol.PropDelay, protocol.PropTimerDeliverMs, protocol.PropTimerDelayMs, protocol.PropTimerDelaySec,
+	} {
 		m.Properties = protocol.RemoveProperty(m.Properties, name)
 	}
 	t.after(due+miss, func() { t.store(q, m) })

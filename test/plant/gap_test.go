@@ -71,7 +71,9 @@ func TestOutageOfAFault(t *testing.T) {
 // and the longest stall of the machine.
 func runOutage(t *testing.T, name string) (f results.Fault, diffs []string, wait time.Duration) {
 	s := &scenario{name: "outage", rate: gapRate, length: 3 * time.Second, change: func(p *workloads.Plan) {
-		p.Phases[0].Events = []workloads.Event{{At: time.Second, Fault: &faults.Fault{Action: faults.Freeze, Target: "any master", For: planted}}}
+		p.Phases[0].Events = []workloads.Event{
+			{At: time.Second, Fault: &faults.Fault{Action: faults.Freeze, Target: "any master", For: planted}},
+		}
 		p.Phases[1].Duration = 10 * time.Second
 	}}
 	rig, err := startRig(fault{}, name)
@@ -83,7 +85,8 @@ func runOutage(t *testing.T, name string) (f results.Fault, diffs []string, wait
 	o := outage{target, map[message]int64{}}
 	stopMeter := startStallMeter()
 	r, err := load.Run(t.Context(), load.Config{
-		Plan: s.plan(), Driver: rig.driver, Admin: rig.admin, Log: quiet, RunID: fmt.Sprintf("outage-%s-%d", name, time.Now().UnixNano()), Faults: o,
+		Plan: s.plan(), Driver: rig.driver, Admin: rig.admin, Log: quiet, RunID: fmt.Sprintf("outage-%s-%d", name,
+			time.Now().UnixNano()), Faults: o,
 		Nodes: func() []profiles.Node {
 			return []profiles.Node{{Name: "one", Role: profiles.RoleBroker, Address: target.addr, PID: os.Getpid()}}
 		},

@@ -259,9 +259,10 @@ func TestPercentileFormula(t *testing.T) {
 		hold                 func(time.Duration) time.Duration
 		most, length, period time.Duration
 	}{
-		"stall":    {stall(time.Second, 800*time.Millisecond, 0), 800 * time.Millisecond, 800 * time.Millisecond, whole},
-		"periodic": {stall(time.Second, 500*time.Millisecond, 5*time.Second), 500 * time.Millisecond, 500 * time.Millisecond, 5 * time.Second},
-		"slow":     {slowStart(200*time.Millisecond, 2*time.Second), 200 * time.Millisecond, 2 * time.Second, whole},
+		"stall": {stall(time.Second, 800*time.Millisecond, 0), 800 * time.Millisecond, 800 * time.Millisecond, whole},
+		"periodic": {stall(time.Second, 500*time.Millisecond, 5*time.Second), 500 * time.Millisecond, 500 * time.Millisecond,
+			5 * time.Second},
+		"slow": {slowStart(200*time.Millisecond, 2*time.Second), 200 * time.Millisecond, 2 * time.Second, whole},
 	}
 	for name, c := range holds {
 		h := results.NewHistogram()

@@ -24,7 +24,8 @@ func (t *target) startProxy() (addr string, err error) {
 	}
 	defer os.RemoveAll(dir) //nolint:errcheck // a temporary file
 	file := filepath.Join(dir, "proxy.json")
-	const config = `{"rocketMQClusterName": "` + clusterName + `", "bindAddress": "127.0.0.1", "grpcServerPort": 0, "remotingListenPort": -1}`
+	const config = `{"rocketMQClusterName": "` + clusterName +
+		`", "bindAddress": "127.0.0.1", "grpcServerPort": 0, "remotingListenPort": -1}`
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		return "", err
 	}

@@ -69,13 +69,15 @@ func latencyScenarios(short bool) []scenario {
 			fault:       fault{hold: stall(scale*time.Second, once, 0)},
 			percentiles: []expectedPercentile{{"p99", percentile(99, once, once, whole)}, {"p99.9", percentile(99.9, once, once, whole)}},
 		}, {
-			name:        "periodic stall",
-			planted:     formatDuration(every) + ", every " + formatDuration(period),
-			rate:        rate,
-			length:      scale * period,
-			op:          results.OpSend,
-			fault:       fault{hold: stall(2*time.Second, every, period)},
-			percentiles: []expectedPercentile{{"p99", percentile(99, every, every, period)}, {"p99.9", percentile(99.9, every, every, period)}},
+			name:    "periodic stall",
+			planted: formatDuration(every) + ", every " + formatDuration(period),
+			rate:    rate,
+			length:  scale * period,
+			op:      results.OpSend,
+			fault:   fault{hold: stall(2*time.Second, every, period)},
+			percentiles: []expectedPercentile{
+				{"p99", percentile(99, every, every, period)}, {"p99.9", percentile(99.9, every, every, period)},
+			},
 		}, {
 			name:    "slow start",
 			planted: formatDuration(slow) + " at first, down to 0 within " + formatDuration(warming) + " of " + formatDuration(whole),
@@ -84,7 +86,8 @@ func latencyScenarios(short bool) []scenario {
 			op:      results.OpSend,
 			fault:   fault{hold: slowStart(slow, warming)},
 			percentiles: []expectedPercentile{
-				{"p90", percentile(90, slow, warming, whole)}, {"p99", percentile(99, slow, warming, whole)}, {"p99.9", percentile(99.9, slow, warming, whole)},
+				{"p90", percentile(90, slow, warming, whole)}, {"p99", percentile(99, slow, warming, whole)}, {"p99.9",
+					percentile(99.9, slow, warming, whole)},
 			},
 		},
 	}
@@ -106,9 +109,13 @@ func countScenarios() []scenario {
 	of := func(name, planted, kind string, f fault, count func(*results.Ledger) int64) scenario {
 		return scenario{name: name, planted: planted, fault: f, kind: kind, count: count, rate: 500, length: 3 * time.Second}
 	}
-	lostAcks := of("lost ack", "stored and delivered, no response", "", some(loseAck), func(l *results.Ledger) int64 { return l.Unknown })
+	lostAcks := of("lost ack", "stored and delivered, no response", "", some(loseAck), func(l *results.Ledger) int64 {
+		return l.Unknown
+	})
 	lostAcks.change = func(p *workloads.Plan) { p.Producers[0].Timeout = lostAckTimeout }
-	swaps := of("swap", "two messages of a key are swapped", "outOfOrder", some(swap), func(l *results.Ledger) int64 { return l.OutOfOrder })
+	swaps := of("swap", "two messages of a key are swapped", "outOfOrder", some(swap), func(l *results.Ledger) int64 {
+		return l.OutOfOrder
+	})
 	swaps.change = enableOrderCheck
 	return []scenario{
 		of("nothing", "no fault", "", fault{}, func(l *results.Ledger) int64 {
@@ -116,7 +123,9 @@ func countScenarios() []scenario {
 		}),
 		lostAcks,
 		of("lost message", "acknowledged, never delivered", "lost", some(lose), func(l *results.Ledger) int64 { return l.Lost }),
-		of("duplicate", "delivered twice, half of them a second later", "duplicated", some(duplicate), func(l *results.Ledger) int64 { return l.Duplicated }),
+		of("duplicate", "delivered twice, half of them a second later", "duplicated", some(duplicate), func(l *results.Ledger) int64 {
+			return l.Duplicated
+		}),
 		swaps,
 		of("corrupt content", "one bit flipped", "corrupt", some(corrupt), func(l *results.Ledger) int64 { return l.Corrupt }),
 		of("rejection burst", "code 2 for 80 ms", "", burst, func(l *results.Ledger) int64 { return l.Failed }),

@@ -99,7 +99,8 @@ func startAbusedBroker(t *testing.T) *abusedBroker {
 	t.Cleanup(func() { _ = a.process.Stop(syscall.SIGKILL) }) // a clean shutdown would sync every queue
 	c := a.newClient()
 	for _, cmd := range []*protocol.Command{
-		createTopics("Wide", 0, 2, wideQueues), createTopics("Small", 0, 100, 4), createTopics("Good", 0, 1, 1), createGroups("g", 0, abuseGroups),
+		createTopics("Wide", 0, 2, wideQueues), createTopics("Small", 0, 100, 4), createTopics("Good", 0, 1, 1),
+		createGroups("g", 0, abuseGroups),
 		sendTo("Small0", 0, 1<<20), sendTo("Good0", 0, 1), pullFrom("good", "Good0", 0, 0, "*"),
 	} {
 		if err := a.call(c, cmd); err != nil {
@@ -233,8 +234,9 @@ func (a *abusedBroker) fillTables(ctx context.Context, table string) (started in
 			"consumerGroup", group(i/wideQueues), "topic", "Wide0", "queueId", strconv.Itoa(i%wideQueues), "commitOffset", "0")}
 	})
 	fill("POP state", 1, func(i int) *protocol.Command {
-		return &protocol.Command{Code: protocol.CodePopMessage, Fields: fieldsOf("consumerGroup", group(i), "topic", "Wide1", "queueId", "-1",
-			"maxMsgNums", "1", "invisibleTime", "600000", "pollTime", "0", "bornTime", "0", "initMode", "0")}
+		return &protocol.Command{Code: protocol.CodePopMessage,
+			Fields: fieldsOf("consumerGroup", group(i), "topic", "Wide1", "queueId", "-1",
+				"maxMsgNums", "1", "invisibleTime", "600000", "pollTime", "0", "bornTime", "0", "initMode", "0")}
 	})
 	fill("subscriptions", 1, func(i int) *protocol.Command {
 		if i >= 100*abuseGroups {
@@ -246,9 +248,11 @@ func (a *abusedBroker) fillTables(ctx context.Context, table string) (started in
 		data := protocol.ConsumerData{GroupName: group(i), MessageModel: "CLUSTERING"}
 		for k := range 100 {
 			data.SubscriptionDataSet = append(data.SubscriptionDataSet, protocol.SubscriptionData{
-				Topic: fmt.Sprint("F", i, "-", k), ExpressionType: protocol.ExpressionSQL92, SubString: strings.Repeat("a > 1 OR ", 20) + "a > 1"})
+				Topic: fmt.Sprint("F", i, "-", k), ExpressionType: protocol.ExpressionSQL92, SubString: strings.Repeat("a > 1 OR ",
+					20) + "a > 1"})
 		}
-		return withJSON(protocol.CodeHeartBeat, &protocol.HeartbeatData{ClientID: "abuser", ConsumerDataSet: []protocol.ConsumerData{data}})
+		return withJSON(protocol.CodeHeartBeat,
+			&protocol.HeartbeatData{ClientID: "abuser", ConsumerDataSet: []protocol.ConsumerData{data}})
 	})
 	fill("locks", 1, func(i int) *protocol.Command {
 		body := protocol.LockBatchBody{ConsumerGroup: group(i), ClientID: "abuser"}
@@ -265,7 +269,8 @@ func (a *abusedBroker) fillTables(ctx context.Context, table string) (started in
 		return &protocol.Command{Code: protocol.CodeUpdateColdDataFlowCtrConfig, Body: body}
 	})
 	fill("users", 1, func(i int) *protocol.Command {
-		cmd := withJSON(protocol.CodeAuthCreateUser, &protocol.UserInfo{Username: "u" + strconv.Itoa(i), Password: strings.Repeat(long, 5000)})
+		cmd := withJSON(protocol.CodeAuthCreateUser,
+			&protocol.UserInfo{Username: "u" + strconv.Itoa(i), Password: strings.Repeat(long, 5000)})
 		cmd.Fields = fieldsOf("username", "u"+strconv.Itoa(i))
 		return cmd
 	})
@@ -281,7 +286,8 @@ func (a *abusedBroker) fillBudget(ctx context.Context) {
 	})
 	c := a.newClient()
 	for i := range 15_000 {
-		_ = c.GoTimeout(a.addr, longPoll(pullFrom("g0", "Small"+strconv.Itoa(i%100), 1, 0, "*")), time.Minute, func(*protocol.Command, error) {})
+		_ = c.GoTimeout(a.addr, longPoll(pullFrom("g0", "Small"+strconv.Itoa(i%100), 1, 0, "*")), time.Minute,
+			func(*protocol.Command, error) {})
 	}
 	const frameSize = 15 << 20
 	partial := binary.BigEndian.AppendUint32(nil, frameSize)
@@ -341,7 +347,9 @@ func createGroups(prefix string, first, n int) *protocol.Command {
 
 func sendTo(topic string, queue int32, size int) *protocol.Command {
 	return &protocol.Command{Code: protocol.CodeSendMessageV2, Body: make([]byte, size),
-		Header: &protocol.SendMessageRequestHeader{ProducerGroup: "P", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, QueueID: queue}}
+		Header: &protocol.SendMessageRequestHeader{
+			ProducerGroup: "P", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, QueueID: queue,
+		}}
 }
 
 func sendToWideQueue(i int) *protocol.Command {

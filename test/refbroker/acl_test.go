@@ -31,7 +31,8 @@ func TestACLMatchesJava(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(home, "conf"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(home, "conf", "tools.yml"), []byte("accessKey: root\nsecretKey: root-secret\n"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(home, "conf", "tools.yml"), []byte("accessKey: root\nsecretKey: root-secret\n"),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	a := startAdmin(t, "-Drocketmq.home.dir="+home)
@@ -41,9 +42,11 @@ func TestACLMatchesJava(t *testing.T) {
 	}
 	a.want(all("update user"), "updateUser", "-b", brokers[0], "-u", "off", "-s", "disable")
 	for _, acl := range []struct{ resources, actions, decision string }{
-		{"Topic:T,Topic:order*,Group:g", "Pub,Sub,Get", "Allow"}, {"Topic:order-secret*,Topic:D", "All", "Deny"}, {"Cluster:*", "Get", "Allow"},
+		{"Topic:T,Topic:order*,Group:g", "Pub,Sub,Get", "Allow"}, {"Topic:order-secret*,Topic:D", "All", "Deny"},
+		{"Cluster:*", "Get", "Allow"},
 	} {
-		a.want(all("create acl to "+brokers[0]+" success."), "createAcl", "-b", brokers[0], "-s", "User:alice", "-r", acl.resources, "-a", acl.actions, "-d", acl.decision)
+		a.want(all("create acl to "+brokers[0]+" success."), "createAcl", "-b", brokers[0], "-s", "User:alice", "-r",
+			acl.resources, "-a", acl.actions, "-d", acl.decision)
 	}
 	a.want(all("SEND_OK"), "sendMessage", "-n", ours.NameServers()[0], "-t", "T", "-p", "m")
 	a.want(all("copy user of alice from "+brokers[0], "copy user of off"), "copyUser", "-f", brokers[0], "-t", brokers[1])
@@ -67,7 +70,8 @@ func aclResponses(t *testing.T, addr string) []string {
 	t.Helper()
 	send := func(topic string) *protocol.Command {
 		return &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte("m"), Header: &protocol.SendMessageRequestHeader{
-			ProducerGroup: "p", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4, BornTimestamp: time.Now().UnixMilli(),
+			ProducerGroup: "p", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, DefaultTopicQueueNums: 4,
+			BornTimestamp: time.Now().UnixMilli(),
 		}}
 	}
 	about := func(code protocol.RequestCode, kv ...string) *protocol.Command {
@@ -103,7 +107,8 @@ func aclResponses(t *testing.T, addr string) []string {
 	} {
 		var who *protocol.Credentials
 		if q.user != "" {
-			who = &protocol.Credentials{AccessKey: q.user, SecretKey: q.secret, Bound: q.user == "root"} // Java has to accept bound signatures
+			// Java has to accept bound signatures
+			who = &protocol.Credentials{AccessKey: q.user, SecretKey: q.secret, Bound: q.user == "root"}
 		}
 		client := remoting.NewClient(remoting.ClientOptions{Timeout: harness.Timeout, Credentials: who})
 		resp, err := client.Invoke(t.Context(), addr, q.cmd)

@@ -93,7 +93,8 @@ func (n *node) pull(topic string, queue int32, extent protocol.TopicOffset, tags
 			n.t.Fatal(err)
 		}
 		var h protocol.PullMessageResponseHeader
-		if err := h.Decode(resp.Fields); err != nil || (resp.Status != protocol.RespSuccess && resp.Status != protocol.RespPullRetryImmediately) {
+		if err := h.Decode(resp.Fields); err != nil ||
+			(resp.Status != protocol.RespSuccess && resp.Status != protocol.RespPullRetryImmediately) {
 			n.t.Fatalf("%s broker, pull of %s/%d from %d: code %d, %s %v", n, topic, queue, at, resp.Status, resp.Remark, err)
 		}
 		for b := resp.Body; len(b) > 0; {

@@ -27,21 +27,29 @@ const (
 func TestCompactedExchange(t *testing.T) {
 	t.Parallel()
 	f := newStoreDir(t, map[string]string{ // files of 19 messages
-		"compactionScheduleInternal": "100", "compactionMappedFileSize": "1", "compactionCqMappedFileSize": "920", "maxOffsetMapSize": "100000",
+		"compactionScheduleInternal": "100", "compactionMappedFileSize": "1", "compactionCqMappedFileSize": "920",
+		"maxOffsetMapSize":         "100000",
 		"flushCommitLogLeastPages": "0", // so that few bytes are flushed soon, too
 	})
 	sent := 0
-	for i, rnd := range []round{{write: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, write: true}, {}} {
+	for i, rnd := range []round{
+		{write: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, write: true}, {},
+	} {
 		n := f.start(rnd.java)
 		if i == 0 {
-			n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", compactedTopic, "defaultTopic", "TBW102",
-				"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG",
-				"topicSysFlag", "0", "order", "false", "attributes", "+cleanup.policy=COMPACTION")})
+			n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic,
+				Fields: fieldsOf("topic", compactedTopic, "defaultTopic", "TBW102",
+					"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG",
+					"topicSysFlag", "0", "order", "false", "attributes", "+cleanup.policy=COMPACTION")})
 		}
 		n.awaitNewest(sent)
 		if rnd.write {
 			for range 90 {
-				n.send(n.addr, message{topic: compactedTopic, body: fmt.Sprint("value ", sent), props: map[string]string{"KEYS": fmt.Sprint("k", sent%compactedKeys)}})
+				n.send(n.addr, message{
+					topic: compactedTopic, body: fmt.Sprint("value ", sent), props: map[string]string{
+						"KEYS": fmt.Sprint("k", sent%compactedKeys),
+					},
+				})
 				sent++
 			}
 			n.awaitNewest(sent)

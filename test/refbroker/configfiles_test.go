@@ -241,7 +241,8 @@ func (n *node) fillTopics() {
 	n.t.Helper()
 	for i, fields := range [][]string{
 		{"order", "true", "attributes", "+message.type=FIFO", "perm", "4", "topicSysFlag", "3", "topicFilterType", "MULTI_TAG"},
-		{"order", "false", "attributes", "+message.type=DELAY,+cleanup.policy=COMPACTION", "perm", "6", "topicSysFlag", "1", "topicFilterType", "SINGLE_TAG"},
+		{"order", "false", "attributes", "+message.type=DELAY,+cleanup.policy=COMPACTION", "perm", "6", "topicSysFlag", "1",
+			"topicFilterType", "SINGLE_TAG"},
 		{"order", "false", "attributes", "+queue.type=BatchCQ", "perm", "2", "topicSysFlag", "0", "topicFilterType", "SINGLE_TAG"},
 		{"order", "false", "attributes", "", "perm", "6", "topicSysFlag", "0", "topicFilterType", "SINGLE_TAG"},
 	} {
@@ -249,8 +250,10 @@ func (n *node) fillTopics() {
 			fieldsOf("topic", fmt.Sprint("Topic", i), "defaultTopic", "TBW102", "readQueueNums", "3", "writeQueueNums", "2")...)})
 	}
 	for _, name := range []string{plainTopic, delayTopic, timerTopic, transTopic, crossTopic} {
-		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("order", "false", "attributes", "", "perm", "6",
-			"topicSysFlag", "0", "topicFilterType", "SINGLE_TAG", "topic", name, "defaultTopic", "TBW102", "readQueueNums", "1", "writeQueueNums", "1")})
+		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic,
+			Fields: fieldsOf("order", "false", "attributes", "", "perm", "6",
+				"topicSysFlag", "0", "topicFilterType", "SINGLE_TAG", "topic", name, "defaultTopic", "TBW102", "readQueueNums", "1",
+				"writeQueueNums", "1")})
 	}
 }
 
@@ -261,7 +264,9 @@ func (n *node) fillGroups() {
 	odd := protocol.NewSubscriptionGroupConfig("Odd")
 	exponential.GroupRetryPolicy = protocol.GroupRetryPolicy{Type: "EXPONENTIAL",
 		ExponentialRetryPolicy: &protocol.ExponentialRetryPolicy{Initial: 10, Max: 1000, Multiplier: 3}}
-	customized.GroupRetryPolicy = protocol.GroupRetryPolicy{Type: "CUSTOMIZED", CustomizedRetryPolicy: &protocol.CustomizedRetryPolicy{Next: []int64{7, 8, 9}}}
+	customized.GroupRetryPolicy = protocol.GroupRetryPolicy{
+		Type: "CUSTOMIZED", CustomizedRetryPolicy: &protocol.CustomizedRetryPolicy{Next: []int64{7, 8, 9}},
+	}
 	odd.ConsumeEnable = false
 	odd.ConsumeFromMinEnable = false
 	odd.ConsumeBroadcastEnable = false
@@ -273,30 +278,47 @@ func (n *node) fillGroups() {
 	odd.NotifyConsumerIDsChangedEnable = false
 	odd.GroupSysFlag = 6
 	odd.ConsumeTimeoutMinute = 7
-	odd.SubscriptionDataSet = []protocol.SimpleSubscriptionData{{Topic: plainTopic, ExpressionType: "TAG", Expression: "TagA || TagB", Version: 1}}
-	for _, g := range []protocol.SubscriptionGroupConfig{exponential, customized, odd, protocol.NewSubscriptionGroupConfig(retryGroup)} {
+	odd.SubscriptionDataSet = []protocol.SimpleSubscriptionData{
+		{Topic: plainTopic, ExpressionType: "TAG", Expression: "TagA || TagB", Version: 1},
+	}
+	for _, g := range []protocol.SubscriptionGroupConfig{
+		exponential, customized, odd, protocol.NewSubscriptionGroupConfig(retryGroup),
+	} {
 		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
 	}
-	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndGetGroupForbidden, Fields: fieldsOf("group", "Odd", "topic", plainTopic, "readable", "false")})
+	n.mustCall(&protocol.Command{
+		Code: protocol.CodeUpdateAndGetGroupForbidden, Fields: fieldsOf("group", "Odd", "topic", plainTopic, "readable", "false"),
+	})
 	for i, mode := range []string{"POP", "PULL"} {
-		m := protocol.MessageRequestMode{Topic: plainTopic, ConsumerGroup: []string{"Odd", "Customized"}[i], Mode: mode, PopShareQueueNum: int32(i + 2)}
+		m := protocol.MessageRequestMode{
+			Topic: plainTopic, ConsumerGroup: []string{"Odd", "Customized"}[i], Mode: mode, PopShareQueueNum: int32(i + 2),
+		}
 		n.mustCall(&protocol.Command{Code: protocol.CodeSetMessageRequestMode, Body: protocol.Marshal(&m)})
 	}
 	beat := protocol.HeartbeatData{ClientID: "127.0.0.1@filter", ConsumerDataSet: []protocol.ConsumerData{{
-		GroupName: "Exponential", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
-		SubscriptionDataSet: []protocol.SubscriptionData{{Topic: plainTopic, SubString: "a > 5 AND b = 'x'", ExpressionType: "SQL92", SubVersion: 1}},
+		GroupName: "Exponential", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING",
+		ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
+		SubscriptionDataSet: []protocol.SubscriptionData{
+			{Topic: plainTopic, SubString: "a > 5 AND b = 'x'", ExpressionType: "SQL92", SubVersion: 1},
+		},
 	}}}
 	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
 }
 
 func (n *node) fillOffsets(lmq bool) {
 	n.t.Helper()
-	commits := [][4]string{{"Odd", plainTopic, "0", "5"}, {"Odd", plainTopic, "7", "11"}, {"Customized", "Topic1", "0", "2147483648000"}}
+	commits := [][4]string{
+		{"Odd", plainTopic, "0", "5"}, {"Odd", plainTopic, "7", "11"}, {"Customized", "Topic1", "0", "2147483648000"},
+	}
 	if lmq {
-		commits = append(commits, [4]string{"%LMQ%g", "%LMQ%a", "0", "12"}, [4]string{"Odd", "%LMQ%b", "0", "13"}, [4]string{"%LMQ%h", plainTopic, "0", "14"})
+		commits = append(commits, [4]string{"%LMQ%g", "%LMQ%a", "0", "12"}, [4]string{"Odd", "%LMQ%b", "0", "13"},
+			[4]string{"%LMQ%h", plainTopic, "0", "14"})
 	}
 	for _, c := range commits {
-		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", c[0], "topic", c[1], "queueId", c[2], "commitOffset", c[3])})
+		n.mustCall(&protocol.Command{
+			Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", c[0], "topic", c[1], "queueId", c[2],
+				"commitOffset", c[3]),
+		})
 	}
 }
 
@@ -304,14 +326,18 @@ func (n *node) fillOffsets(lmq bool) {
 func (n *node) fillMappings() {
 	n.t.Helper()
 	d := protocol.TopicQueueMappingDetail{
-		TopicQueueMappingInfo: protocol.TopicQueueMappingInfo{Topic: "Static", Scope: "__global__", TotalQueues: 2, BrokerName: "broker-a", Epoch: time.Now().UnixMilli()},
+		TopicQueueMappingInfo: protocol.TopicQueueMappingInfo{
+			Topic: "Static", Scope: "__global__", TotalQueues: 2, BrokerName: "broker-a", Epoch: time.Now().UnixMilli(),
+		},
 		HostedQueues: map[int32][]protocol.LogicQueueMappingItem{
 			0: {{QueueID: 0, BrokerName: "broker-a", EndOffset: -1, TimeOfStart: -1, TimeOfEnd: -1}},
 			1: {{QueueID: 1, BrokerName: "broker-a", EndOffset: -1, TimeOfStart: -1, TimeOfEnd: -1}},
 		},
 	}
-	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateStaticTopic, Body: protocol.Marshal(&d), Fields: fieldsOf("topic", "Static", "defaultTopic", "TBW102",
-		"readQueueNums", "2", "writeQueueNums", "2", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false", "attributes", "", "force", "true")})
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateStaticTopic, Body: protocol.Marshal(&d),
+		Fields: fieldsOf("topic", "Static", "defaultTopic", "TBW102",
+			"readQueueNums", "2", "writeQueueNums", "2", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0",
+			"order", "false", "attributes", "", "force", "true")})
 }
 
 // fillOrder has a group pop in order, without an acknowledgement.
@@ -320,9 +346,11 @@ func (n *node) fillOrder() {
 	for i := range 3 {
 		n.send(n.addr, message{topic: plainTopic, body: fmt.Sprint("pop ", i)})
 	}
-	pop := &protocol.Command{Code: protocol.CodePopMessage, Fields: fieldsOf("consumerGroup", retryGroup, "topic", plainTopic, "queueId", "0",
-		"maxMsgNums", "2", "invisibleTime", "3600000", "pollTime", "0", "bornTime", fmt.Sprint(time.Now().UnixMilli()), "initMode", "0",
-		"expType", "TAG", "exp", "*", "order", "true", "attemptId", "first")}
+	pop := &protocol.Command{Code: protocol.CodePopMessage,
+		Fields: fieldsOf("consumerGroup", retryGroup, "topic", plainTopic, "queueId", "0",
+			"maxMsgNums", "2", "invisibleTime", "3600000", "pollTime", "0", "bornTime", fmt.Sprint(time.Now().UnixMilli()),
+			"initMode", "0",
+			"expType", "TAG", "exp", "*", "order", "true", "attemptId", "first")}
 	harness.Eventually(n.t, func() error { // no request reports that the messages are dispatched
 		resp, err := n.call(pop)
 		harness.Must(n.t, err)
@@ -333,20 +361,30 @@ func (n *node) fillOrder() {
 // changeConfig has a broker write every file that it writes, with something new.
 func (n *node) changeConfig() {
 	n.t.Helper()
-	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("order", "false", "attributes", "", "perm", "6", "topicSysFlag", "0",
-		"topicFilterType", "SINGLE_TAG", "topic", "New", "defaultTopic", "TBW102", "readQueueNums", "1", "writeQueueNums", "1")})
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic,
+		Fields: fieldsOf("order", "false", "attributes", "", "perm", "6", "topicSysFlag", "0",
+			"topicFilterType", "SINGLE_TAG", "topic", "New", "defaultTopic", "TBW102", "readQueueNums", "1", "writeQueueNums", "1")})
 	g := protocol.NewSubscriptionGroupConfig("New")
 	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
-	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndGetGroupForbidden, Fields: fieldsOf("group", "New", "topic", plainTopic, "readable", "false")})
+	n.mustCall(&protocol.Command{
+		Code: protocol.CodeUpdateAndGetGroupForbidden, Fields: fieldsOf("group", "New", "topic", plainTopic, "readable", "false"),
+	})
 	m := protocol.MessageRequestMode{Topic: plainTopic, ConsumerGroup: "New", Mode: "POP", PopShareQueueNum: 1}
 	n.mustCall(&protocol.Command{Code: protocol.CodeSetMessageRequestMode, Body: protocol.Marshal(&m)})
-	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", "New", "topic", plainTopic, "queueId", "0", "commitOffset", "1")})
+	n.mustCall(&protocol.Command{
+		Code: protocol.CodeUpdateConsumerOffset, Fields: fieldsOf("consumerGroup", "New", "topic", plainTopic, "queueId", "0",
+			"commitOffset", "1"),
+	})
 	beat := protocol.HeartbeatData{ClientID: "127.0.0.1@new", ConsumerDataSet: []protocol.ConsumerData{{
 		GroupName: "New", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
-		SubscriptionDataSet: []protocol.SubscriptionData{{Topic: plainTopic, SubString: "c = 'z'", ExpressionType: "SQL92", SubVersion: 2}},
+		SubscriptionDataSet: []protocol.SubscriptionData{
+			{Topic: plainTopic, SubString: "c = 'z'", ExpressionType: "SQL92", SubVersion: 2},
+		},
 	}}}
 	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
-	n.send(n.addr, message{topic: "New", body: "half", sysFlag: protocol.SysFlagPrepared, props: map[string]string{"TRAN_MSG": "true", "PGROUP": "P"}})
+	n.send(n.addr, message{
+		topic: "New", body: "half", sysFlag: protocol.SysFlagPrepared, props: map[string]string{"TRAN_MSG": "true", "PGROUP": "P"},
+	})
 	n.send(n.addr, message{topic: "New", body: "timed", props: map[string]string{"TIMER_DELAY_MS": "3600000"}})
 	n.await(func() string {
 		for _, name := range []string{"timermetrics", "transactionMetrics"} {

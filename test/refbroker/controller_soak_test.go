@@ -35,7 +35,9 @@ func TestSoakJavaBrokersUnderGoControllers(t *testing.T) {
 	for _, file := range conf {
 		nodes = append(nodes, goNode(t, "controller", file))
 	}
-	g := &javaPair{replicaSet: replicaSet{t: t, nameServer: ns, controllers: addrs, client: remoting.NewClient(remoting.ClientOptions{})},
+	g := &javaPair{replicaSet: replicaSet{
+		t: t, nameServer: ns, controllers: addrs, client: remoting.NewClient(remoting.ClientOptions{}),
+	},
 		kill: map[string]func(){}, dirs: map[string]string{}}
 	t.Cleanup(g.client.Close)
 	t.Cleanup(func() {
@@ -94,9 +96,10 @@ func (g *javaPair) start(addr string) {
 	g.t.Helper()
 	dir := g.dirs[addr]
 	file := filepath.Join(dir, "broker.conf")
-	settings := fmt.Sprintf("brokerClusterName=DefaultCluster\nbrokerName=broker-a\nbrokerId=-1\nbrokerRole=SLAVE\nenableControllerMode=true\n"+
-		"controllerAddr=%s\nnamesrvAddr=%s\nallAckInSyncStateSet=true\nbrokerIP1=127.0.0.1\nbrokerIP2=127.0.0.1\nlistenPort=%s\n"+
-		"storePathRootDir=%s\nstorePathCommitLog=%s/commitlog\nmappedFileSizeCommitLog=16777216\n",
+	settings := fmt.Sprintf(
+		"brokerClusterName=DefaultCluster\nbrokerName=broker-a\nbrokerId=-1\nbrokerRole=SLAVE\nenableControllerMode=true\n"+
+			"controllerAddr=%s\nnamesrvAddr=%s\nallAckInSyncStateSet=true\nbrokerIP1=127.0.0.1\nbrokerIP2=127.0.0.1\nlistenPort=%s\n"+
+			"storePathRootDir=%s\nstorePathCommitLog=%s/commitlog\nmappedFileSizeCommitLog=16777216\n",
 		strings.Join(g.controllers, ";"), g.nameServer, strings.TrimPrefix(addr, "127.0.0.1:"), dir, dir)
 	if err := os.WriteFile(file, []byte(settings), 0o644); err != nil {
 		g.t.Fatal(err)

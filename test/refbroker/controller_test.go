@@ -55,7 +55,9 @@ func newReplica(t *testing.T, controller string, id int64) *replica {
 		ClusterName: "c", BrokerName: replicaName, BrokerID: id, BrokerAddress: r.addr,
 	}, nil)
 	beat := func() {
-		h := protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: replicaName, BrokerAddr: r.addr, BrokerID: id, TimeoutMillis: 600_000}
+		h := protocol.BrokerHeartbeatRequestHeader{
+			ClusterName: "c", BrokerName: replicaName, BrokerAddr: r.addr, BrokerID: id, TimeoutMillis: 600_000,
+		}
 		r.invoke(t, controller, protocol.CodeBrokerHeartbeat, &h, nil)
 	}
 	beat()
@@ -63,8 +65,9 @@ func newReplica(t *testing.T, controller string, id int64) *replica {
 		for ctx.Err() == nil {
 			select {
 			case <-time.After(time.Second):
-				_ = r.client.Oneway(controller, &protocol.Command{Code: protocol.CodeBrokerHeartbeat, Fields: protocol.HeaderFields(&protocol.BrokerHeartbeatRequestHeader{
-					ClusterName: "c", BrokerName: replicaName, BrokerAddr: r.addr, BrokerID: id, TimeoutMillis: 600_000})})
+				_ = r.client.Oneway(controller,
+					&protocol.Command{Code: protocol.CodeBrokerHeartbeat, Fields: protocol.HeaderFields(&protocol.BrokerHeartbeatRequestHeader{
+						ClusterName: "c", BrokerName: replicaName, BrokerAddr: r.addr, BrokerID: id, TimeoutMillis: 600_000})})
 			case <-ctx.Done():
 			}
 		}
@@ -78,7 +81,9 @@ func (r *replica) kill() {
 }
 
 // invoke sends a request to the controller, and retries while there is no leader.
-func (r *replica) invoke(t *testing.T, controller string, code protocol.RequestCode, header protocol.Header, body any) (resp *protocol.Command) {
+func (r *replica) invoke(
+	t *testing.T, controller string, code protocol.RequestCode, header protocol.Header, body any,
+) (resp *protocol.Command) {
 	t.Helper()
 	cmd := &protocol.Command{Code: code, Fields: protocol.HeaderFields(header)}
 	if body != nil {
@@ -102,25 +107,35 @@ func controllerTranscript(t *testing.T, a *mqadmin, addr string) {
 	all := func(words ...string) []string { return words }
 	one := newReplica(t, addr, 1)
 	two := newReplica(t, addr, 2)
-	one.invoke(t, addr, protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: replicaName, BrokerID: 1}, nil)
-	one.invoke(t, addr, protocol.CodeControllerAlterSyncStateSet, &protocol.AlterSyncStateSetRequestHeader{BrokerName: replicaName, MasterBrokerID: 1, MasterEpoch: 1},
+	one.invoke(t, addr, protocol.CodeControllerElectMaster,
+		&protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: replicaName, BrokerID: 1}, nil)
+	one.invoke(t, addr, protocol.CodeControllerAlterSyncStateSet,
+		&protocol.AlterSyncStateSetRequestHeader{BrokerName: replicaName, MasterBrokerID: 1, MasterEpoch: 1},
 		&protocol.SyncStateSet{SyncStateSet: []int64{1, 2}, SyncStateSetEpoch: 1})
 
-	a.want(all("#ControllerGroup\tgroup1\n", "#ControllerLeaderId\tn0\n", "#ControllerLeaderAddress\t"+addr+"\n", "#Peer:\tn0:"+addr+"\n"),
+	a.want(all("#ControllerGroup\tgroup1\n", "#ControllerLeaderId\tn0\n", "#ControllerLeaderAddress\t"+addr+"\n",
+		"#Peer:\tn0:"+addr+"\n"),
 		"getControllerMetaData", "-a", addr)
-	a.want(all("update controller config success!"), "updateControllerConfig", "-a", addr, "-k", "electMasterMaxRetryCount", "-v", "7")
-	a.want(all("controllerDLegerSelfId", "electMasterMaxRetryCount                          =  7\n"), "getControllerConfig", "-a", addr)
-	a.want(all("#MasterBrokerId\t1\n", "#MasterAddr\t"+one.addr+"\n", "#MasterEpoch\t1\n", "#SyncStateSetEpoch\t2\n", "#SyncStateSetNums\t2\n", two.addr),
+	a.want(all("update controller config success!"), "updateControllerConfig", "-a", addr, "-k",
+		"electMasterMaxRetryCount", "-v", "7")
+	a.want(all("controllerDLegerSelfId", "electMasterMaxRetryCount                          =  7\n"),
+		"getControllerConfig", "-a", addr)
+	a.want(all("#MasterBrokerId\t1\n", "#MasterAddr\t"+one.addr+"\n", "#MasterEpoch\t1\n", "#SyncStateSetEpoch\t2\n",
+		"#SyncStateSetNums\t2\n", two.addr),
 		"getSyncStateSet", "-a", addr, "-b", replicaName)
 	a.want(all("#BrokerMasterAddr\t"+two.addr+"\n", "#MasterEpoch\t2\n", "#SyncStateSetEpoch\t3\n"),
 		"electMaster", "-a", addr, "-b", "2", "-bn", replicaName, "-c", "c")
-	a.want(all("#MasterBrokerId\t2\n", "#SyncStateSetNums\t1\n", "NotInSyncReplica:"), "getSyncStateSet", "-a", addr, "-b", replicaName)
-	if out := a.run("cleanBrokerMetadata", "-a", addr, "-bn", replicaName, "-c", "c", "-b", "1"); !strings.Contains(out, "still alive") {
+	a.want(all("#MasterBrokerId\t2\n", "#SyncStateSetNums\t1\n", "NotInSyncReplica:"), "getSyncStateSet", "-a", addr, "-b",
+		replicaName)
+	if out := a.run("cleanBrokerMetadata", "-a", addr, "-bn", replicaName, "-c", "c", "-b", "1"); !strings.Contains(out,
+		"still alive") {
 		t.Errorf("a living replica was forgotten:\n%s", out)
 	}
 	one.kill()
-	a.await("clear broker "+replicaName+" metadata from controller success!", "cleanBrokerMetadata", "-a", addr, "-bn", replicaName, "-c", "c", "-b", "1")
-	if out := a.run("getSyncStateSet", "-a", addr, "-b", replicaName); strings.Contains(out, one.addr) || !strings.Contains(out, two.addr) {
+	a.await("clear broker "+replicaName+" metadata from controller success!", "cleanBrokerMetadata", "-a", addr, "-bn",
+		replicaName, "-c", "c", "-b", "1")
+	if out := a.run("getSyncStateSet", "-a", addr, "-b", replicaName); strings.Contains(out, one.addr) ||
+		!strings.Contains(out, two.addr) {
 		t.Errorf("after one of two was cleaned:\n%s", out)
 	}
 }

@@ -54,7 +54,9 @@ func TestSoakDamage(t *testing.T) {
 type damageTally struct{ rounds, lost, damaged, operator, outOfSync int }
 
 func (a damageTally) plus(b damageTally) damageTally {
-	return damageTally{a.rounds + b.rounds, a.lost + b.lost, a.damaged + b.damaged, a.operator + b.operator, a.outOfSync + b.outOfSync}
+	return damageTally{
+		a.rounds + b.rounds, a.lost + b.lost, a.damaged + b.damaged, a.operator + b.operator, a.outOfSync + b.outOfSync,
+	}
 }
 
 func (a damageTally) failed() bool { return a.lost+a.damaged+a.operator+a.outOfSync > 0 }

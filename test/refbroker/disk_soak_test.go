@@ -34,7 +34,8 @@ func TestSoakFullDisk(t *testing.T) {
 	}
 	remarks := map[bool]string{}
 	for _, java := range []bool{true, false} {
-		f := newStoreDir(t, map[string]string{"cleanFileForciblyEnable": "false", "cleanResourceInterval": "500", "timerWheelEnable": "false"})
+		f := newStoreDir(t,
+			map[string]string{"cleanFileForciblyEnable": "false", "cleanResourceInterval": "500", "timerWheelEnable": "false"})
 		if err := os.MkdirAll(f.dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -86,9 +87,10 @@ func (n *node) until(code protocol.ResponseCode) (resp *protocol.Command) {
 // sendOnce sends a message and returns the response, whatever its code.
 func (n *node) sendOnce(body string) *protocol.Command {
 	n.t.Helper()
-	resp, err := n.call(&protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
-		ProducerGroup: "P", Topic: "Orders", DefaultTopic: "TBW102", DefaultTopicQueueNums: 1,
-	}})
+	resp, err := n.call(&protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body),
+		Header: &protocol.SendMessageRequestHeader{
+			ProducerGroup: "P", Topic: "Orders", DefaultTopic: "TBW102", DefaultTopicQueueNums: 1,
+		}})
 	if err != nil {
 		n.t.Fatal(err)
 	}

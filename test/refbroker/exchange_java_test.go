@@ -19,8 +19,9 @@ func TestExchangePendingDeliveries(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			f := newStoreDir(t, map[string]string{"transactionCheckInterval": "1000", "transactionTimeOut": "1000", "transactionCheckMax": "1000",
-				"timerFlushIntervalMs": "1000"}) // a kill repeats the deliveries since the last checkpoint
+			f := newStoreDir(t,
+				map[string]string{"transactionCheckInterval": "1000", "transactionTimeOut": "1000", "transactionCheckMax": "1000",
+					"timerFlushIntervalMs": "1000"}) // a kill repeats the deliveries since the last checkpoint
 			first := f.start(row.java)
 			waiting := first.sendTimerMessages()
 			first.sendHalfMessages()

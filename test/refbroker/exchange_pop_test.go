@@ -17,11 +17,12 @@ import (
 )
 
 const (
-	popTopic         = "Popped"
-	popOrderTopic    = "PoppedInOrder"
-	popGroup         = "Popping"
-	popCount         = 40
-	popInvisibleTime = 15 * time.Second // much longer than an ack takes, and about as long as a start of Java's broker on a busy machine
+	popTopic      = "Popped"
+	popOrderTopic = "PoppedInOrder"
+	popGroup      = "Popping"
+	popCount      = 40
+	// much longer than an ack takes, and about as long as a start of Java's broker on a busy machine
+	popInvisibleTime = 15 * time.Second
 )
 
 // TestExchangePop alternates Go and Java brokers on one store, pops messages from each and acknowledges half of
@@ -73,8 +74,9 @@ func (n *node) sendPopped() (bodies []string) {
 // pop pops from the first message on; kv are further fields.
 func (n *node) pop(topic string, kv ...string) (messages []protocol.Message, handles []protocol.PopInfo) {
 	n.t.Helper()
-	resp, err := n.call(&protocol.Command{Code: protocol.CodePopMessage, Fields: append(fieldsOf("consumerGroup", popGroup, "topic", topic,
-		"queueId", "-1", "bornTime", "0", "initMode", "0", "expType", "TAG", "exp", "*"), fieldsOf(kv...)...)})
+	resp, err := n.call(&protocol.Command{Code: protocol.CodePopMessage,
+		Fields: append(fieldsOf("consumerGroup", popGroup, "topic", topic,
+			"queueId", "-1", "bornTime", "0", "initMode", "0", "expType", "TAG", "exp", "*"), fieldsOf(kv...)...)})
 	if err != nil {
 		n.t.Fatalf("%v\n%s", err, n.process.Output)
 	}
@@ -99,8 +101,9 @@ func (n *node) pop(topic string, kv ...string) (messages []protocol.Message, han
 
 func (n *node) ackPopped(topic string, info *protocol.PopInfo) {
 	n.t.Helper()
-	n.mustCall(&protocol.Command{Code: protocol.CodeAckMessage, Fields: fieldsOf("consumerGroup", popGroup, "topic", info.Topic(topic, popGroup),
-		"queueId", fmt.Sprint(info.QueueID), "offset", fmt.Sprint(info.QueueOffset), "extraInfo", info.String())})
+	n.mustCall(&protocol.Command{Code: protocol.CodeAckMessage,
+		Fields: fieldsOf("consumerGroup", popGroup, "topic", info.Topic(topic, popGroup),
+			"queueId", fmt.Sprint(info.QueueID), "offset", fmt.Sprint(info.QueueOffset), "extraInfo", info.String())})
 }
 
 // popHalf pops until it has all remaining messages, acknowledges every second one and returns the others.
@@ -112,7 +115,8 @@ func (n *node) popHalf(left []string, rnd int, killed bool) (kept []string) {
 		if time.Now().After(deadline) {
 			n.t.Fatalf("%s broker, round %d: %d of %d messages came: %q", n, rnd, len(seen), len(left), slices.Collect(maps.Keys(seen)))
 		}
-		messages, handles := n.pop(popTopic, "maxMsgNums", "8", "pollTime", "2000", "invisibleTime", fmt.Sprint(popInvisibleTime.Milliseconds()))
+		messages, handles := n.pop(popTopic, "maxMsgNums", "8", "pollTime", "2000", "invisibleTime",
+			fmt.Sprint(popInvisibleTime.Milliseconds()))
 		for i := range messages {
 			body := string(messages[i].Body)
 			if !slices.Contains(left, body) && !killed {
@@ -139,7 +143,8 @@ func (n *node) popHalf(left []string, rnd int, killed bool) (kept []string) {
 func (n *node) popHeldInOrder(rnd int) {
 	n.t.Helper()
 	pop := func(attempt string) (string, []protocol.PopInfo) {
-		got, handles := n.pop(popOrderTopic, "order", "true", "invisibleTime", "3600000", "maxMsgNums", "2", "pollTime", "0", "attemptId", attempt)
+		got, handles := n.pop(popOrderTopic, "order", "true", "invisibleTime", "3600000", "maxMsgNums", "2", "pollTime", "0",
+			"attemptId", attempt)
 		text := ""
 		for i := range got {
 			text += string(got[i].Body) + ";"

@@ -38,7 +38,9 @@ func TestExchangeQueues(t *testing.T) {
 		turns []round
 	}{
 		{"clean stops", []round{{write: true}, {java: true, write: true}, {write: true}, {java: true, write: true}, {}}},
-		{"killed", []round{{write: true, kill: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, kill: true}, {}}},
+		{"killed", []round{
+			{write: true, kill: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, kill: true}, {},
+		}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
@@ -75,22 +77,30 @@ func (l *queueLedger) write(n *node) {
 	l.rounds++
 	if l.rounds == 1 {
 		l.stored = map[string][]string{}
-		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", batchesTopic, "defaultTopic", "TBW102",
-			"readQueueNums", "2", "writeQueueNums", "2", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false",
-			"attributes", "+queue.type=BatchCQ")})
+		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic,
+			Fields: fieldsOf("topic", batchesTopic, "defaultTopic", "TBW102",
+				"readQueueNums", "2", "writeQueueNums", "2", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0",
+				"order", "false",
+				"attributes", "+queue.type=BatchCQ")})
 	}
 	for i := range 30 {
 		name := fmt.Sprint("batch ", i)
-		props := map[string]string{"UNIQ_KEY": fmt.Sprint("uniq", i), "KEYS": "k" + strconv.Itoa(i), "TAGS": fmt.Sprint("Tag", i%3), "INNER_BASE": "12345"}
+		props := map[string]string{
+			"UNIQ_KEY": fmt.Sprint("uniq", i), "KEYS": "k" + strconv.Itoa(i), "TAGS": fmt.Sprint("Tag", i%3), "INNER_BASE": "12345",
+		}
 		l.batch(n, name, message{topic: batchesTopic, queue: int32(i % 2), props: props}, i%4+1)
 		if i%5 == 1 {
-			l.one(n, "single "+name, message{topic: batchesTopic, queue: int32(i % 2), body: name, props: map[string]string{"TAGS": "Tag1", "UNIQ_KEY": "u"}})
+			l.one(n, "single "+name,
+				message{topic: batchesTopic, queue: int32(i % 2), body: name, props: map[string]string{"TAGS": "Tag1", "UNIQ_KEY": "u"}})
 		}
 	}
 	l.batch(n, "records", message{topic: batchesTopic, props: map[string]string{"KEYS": "k"}}, 3) // no UNIQ_KEY: a record for each
-	l.one(n, "flag", message{topic: batchesTopic, sysFlag: protocol.SysFlagInnerBatch, body: "b", props: map[string]string{"UNIQ_KEY": "u"}})
+	l.one(n, "flag",
+		message{topic: batchesTopic, sysFlag: protocol.SysFlagInnerBatch, body: "b", props: map[string]string{"UNIQ_KEY": "u"}})
 	for i := range 60 {
-		m := message{topic: taggedName, body: fmt.Sprint("tagged ", i), props: map[string]string{"TAGS": fmt.Sprint("标签", i%3), "UNIQ_KEY": "u"}}
+		m := message{
+			topic: taggedName, body: fmt.Sprint("tagged ", i), props: map[string]string{"TAGS": fmt.Sprint("标签", i%3), "UNIQ_KEY": "u"},
+		}
 		switch i % 4 {
 		case 1:
 			m.props["INNER_MULTI_DISPATCH"] = lightA + "," + lightB
@@ -119,7 +129,9 @@ func (l *queueLedger) sendInvalid(n *node) {
 	}
 	h := (&message{topic: batchesTopic, props: map[string]string{"UNIQ_KEY": "u", "DELAY": "1"}}).header()
 	h.Batch = true
-	resp, err := n.call(&protocol.Command{Code: protocol.CodeSendBatchMessage, Header: h, Body: protocol.AppendBatchItem(nil, 0, []byte("b"), "")})
+	resp, err := n.call(&protocol.Command{
+		Code: protocol.CodeSendBatchMessage, Header: h, Body: protocol.AppendBatchItem(nil, 0, []byte("b"), ""),
+	})
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -130,7 +142,8 @@ func (l *queueLedger) batch(n *node, name string, m message, count int) {
 	n.t.Helper()
 	var body []byte
 	for i := range count {
-		body = protocol.AppendBatchItem(body, int32(i), []byte(fmt.Sprint(name, " ", i)), string(protocol.AppendProperty(nil, "TAGS", "TagI")))
+		body = protocol.AppendBatchItem(body, int32(i), []byte(fmt.Sprint(name, " ", i)),
+			string(protocol.AppendProperty(nil, "TAGS", "TagI")))
 	}
 	h := m.header()
 	h.Batch = true

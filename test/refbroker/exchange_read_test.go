@@ -72,7 +72,9 @@ func (n *node) checkTags(queue []record, report func(string, ...any)) {
 	first := &queue[0]
 	last := &queue[len(queue)-1]
 	extent := protocol.TopicOffset{MinOffset: first.QueueOffset, MaxOffset: last.QueueOffset + 1}
-	n.pull(first.Topic, first.QueueID, extent, strings.Join(wanted, " || "), func(m *protocol.Message, _ []byte) { got = append(got, m.QueueOffset) })
+	n.pull(first.Topic, first.QueueID, extent, strings.Join(wanted, " || "), func(m *protocol.Message, _ []byte) {
+		got = append(got, m.QueueOffset)
+	})
 	if !slices.Equal(got, want) {
 		report("%s/%d by tags %v: messages at %v, want %v", first.Topic, first.QueueID, wanted, got, want)
 	}

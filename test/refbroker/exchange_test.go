@@ -43,8 +43,9 @@ func TestExchange(t *testing.T) {
 			{write: true, kill: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, kill: true},
 		}},
 		{"everything on", map[string]string{
-			"enabledAppendPropCRC": "true", "forceVerifyPropCRC": "true", "enableConsumeQueueExt": "true", "enableCalcFilterBitMap": "true",
-			"enableLmq": "true", "enableMultiDispatch": "true", "brokerIP1": "::1",
+			"enabledAppendPropCRC": "true", "forceVerifyPropCRC": "true", "enableConsumeQueueExt": "true",
+			"enableCalcFilterBitMap": "true",
+			"enableLmq":              "true", "enableMultiDispatch": "true", "brokerIP1": "::1",
 			"storePathCommitLog": "{}/commitlog,{}/more",
 		}, []round{
 			{write: true}, {java: true, write: true, kill: true}, {write: true, kill: true}, {java: true, kill: true},
@@ -58,7 +59,8 @@ func TestExchange(t *testing.T) {
 			for i, rnd := range row.turns {
 				begin := time.Now()
 				before = f.runRound(l, before, rnd)
-				t.Logf("round %d, %+v: %d messages in %d files, %s", i, rnd, before.count(), before.files(131072), time.Since(begin).Round(time.Millisecond))
+				t.Logf("round %d, %+v: %d messages in %d files, %s", i, rnd, before.count(), before.files(131072),
+					time.Since(begin).Round(time.Millisecond))
 			}
 		})
 	}
@@ -132,10 +134,12 @@ func (n *node) awaitFiles(c *contents) {
 		n.configFile("delayOffset.json", &delays)
 		delays.OffsetTable = withoutZeros(delays.OffsetTable)
 		at := n.timerAt()
-		if cmp.Equal(offsets.OffsetTable, c.Offsets) && maps.Equal(offsets.LmqOffsetTable, c.Light) && maps.Equal(delays.OffsetTable, c.Delayed) && at >= now {
+		if cmp.Equal(offsets.OffsetTable, c.Offsets) && maps.Equal(offsets.LmqOffsetTable, c.Light) &&
+			maps.Equal(delays.OffsetTable, c.Delayed) && at >= now {
 			return ""
 		}
-		return fmt.Sprintf("its offsets in files: %v\n%v\ntimer at %d", cmp.Diff(offsets.OffsetTable, c.Offsets), cmp.Diff(delays.OffsetTable, c.Delayed), at)
+		return fmt.Sprintf("its offsets in files: %v\n%v\ntimer at %d", cmp.Diff(offsets.OffsetTable, c.Offsets),
+			cmp.Diff(delays.OffsetTable, c.Delayed), at)
 	})
 }
 
@@ -159,11 +163,15 @@ func (n *node) configFile(name string, into any) {
 // harmless is what brokers log about a sound store. For example, Java reports the end
 // of the commit log as an illegal magic code.
 var harmless = regexp.MustCompile(strings.Join([]string{
-	"Load default HA Service", "Maybe try to build consume queue repeatedly", "Build batch consume queue repeatedly", "found a illegal magic code 0x0",
+	"Load default HA Service", "Maybe try to build consume queue repeatedly", "Build batch consume queue repeatedly",
+	"found a illegal magic code 0x0",
 	"Over index file capacity", "is full, trying to create another one", "The commitlog files are deleted, and delete",
-	"cache is not working on BCQ",                                                                            // of any compacted queue: it lacks the file that is written to
-	"files of a compacted queue do not match",                                                                // Java left them so, see package compact
-	"configuration entry ignored", "these settings have no effect", `\b(cost|costs|spent|elapsed|eclipse)\b`, // slow disks and machines
+	// of any compacted queue: it lacks the file that is written to
+	"cache is not working on BCQ",
+	// Java left them so, see package compact
+	"files of a compacted queue do not match",
+	// slow disks and machines
+	"configuration entry ignored", "these settings have no effect", `\b(cost|costs|spent|elapsed|eclipse)\b`,
 }, "|"))
 
 // warning matches refbroker's warnings and errors. javaWarning matches those of Java's main
@@ -173,8 +181,9 @@ var warning, javaWarning = regexp.MustCompile(`WARN|ERROR`), regexp.MustCompile(
 
 // equalOffsets matches lines that are harmless if their two offsets are equal: queues are truncated at their
 // end, or dispatch is at the start of a file that is being created.
-var equalOffsets = regexp.MustCompile(`maxPhyOffsetOfConsumeQueue\((\d+)\) >= processOffset\((\d+)\), truncate dirty logic files|` +
-	`Offset not matched. Request offset: (\d+), firstOffset: \d+, lastOffset: (\d+),`)
+var equalOffsets = regexp.MustCompile(
+	`maxPhyOffsetOfConsumeQueue\((\d+)\) >= processOffset\((\d+)\), truncate dirty logic files|` +
+		`Offset not matched. Request offset: (\d+), firstOffset: \d+, lastOffset: (\d+),`)
 
 // checkLog fails the test for warnings in the broker's store log, above all from recovery.
 func (n *node) checkLog() {

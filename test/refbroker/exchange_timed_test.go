@@ -115,7 +115,8 @@ func (n *node) awaitQueue(topic string, count int64) []record {
 				first = at
 			}
 		}
-		return harness.Expect(first.MaxOffset >= count, "%s broker has %d messages of %s, want %d\n%s", n, first.MaxOffset, topic, count, n.process.Output)
+		return harness.Expect(first.MaxOffset >= count, "%s broker has %d messages of %s, want %d\n%s", n, first.MaxOffset,
+			topic, count, n.process.Output)
 	})
 	return n.readQueue(topic, 0, first)
 }

@@ -96,8 +96,11 @@ func (l *ledger) create(n *node) {
 		topic(innerTopic, "1", "+queue.type=BatchCQ", "false", "0")
 	}
 	beat := protocol.HeartbeatData{ClientID: "127.0.0.1@exchange", ConsumerDataSet: []protocol.ConsumerData{{
-		GroupName: "Filtering", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
-		SubscriptionDataSet: []protocol.SubscriptionData{{Topic: plainTopic, SubString: "shade = 'dark'", ExpressionType: "SQL92", SubVersion: 1}},
+		GroupName: "Filtering", ConsumeType: "CONSUME_PASSIVELY", MessageModel: "CLUSTERING",
+		ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
+		SubscriptionDataSet: []protocol.SubscriptionData{
+			{Topic: plainTopic, SubString: "shade = 'dark'", ExpressionType: "SQL92", SubVersion: 1},
+		},
 	}}}
 	n.mustCall(&protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)})
 	g := protocol.NewSubscriptionGroupConfig(fmt.Sprint("Configured", l.generation))
@@ -108,9 +111,13 @@ func (l *ledger) create(n *node) {
 	g.GroupRetryPolicy = protocol.GroupRetryPolicy{Type: "EXPONENTIAL",
 		ExponentialRetryPolicy: &protocol.ExponentialRetryPolicy{Initial: 1000, Max: 60_000, Multiplier: 3}}
 	if n.java {
-		g.GroupRetryPolicy = protocol.GroupRetryPolicy{Type: "CUSTOMIZED", CustomizedRetryPolicy: &protocol.CustomizedRetryPolicy{Next: []int64{1000, 2000}}}
+		g.GroupRetryPolicy = protocol.GroupRetryPolicy{
+			Type: "CUSTOMIZED", CustomizedRetryPolicy: &protocol.CustomizedRetryPolicy{Next: []int64{1000, 2000}},
+		}
 	}
-	g.SubscriptionDataSet = []protocol.SimpleSubscriptionData{{Topic: plainTopic, ExpressionType: "TAG", Expression: "TagA || TagB", Version: 1}}
+	g.SubscriptionDataSet = []protocol.SimpleSubscriptionData{
+		{Topic: plainTopic, ExpressionType: "TAG", Expression: "TagA || TagB", Version: 1},
+	}
 	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateSubscriptionGroup, Body: protocol.Marshal(&g)})
 	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndGetGroupForbidden,
 		Fields: fieldsOf("group", g.GroupName, "topic", plainTopic, "readable", "false")})
@@ -128,7 +135,10 @@ func (l *ledger) sendPlain(n *node) {
 	tags := []string{"TagA", "标签", "TagB", ""}
 	for i := range 80 {
 		m := message{topic: plainTopic, queue: int32(i % 4), flag: int32(i), body: l.name("plain", i) + strings.Repeat("x", i*101%8000)}
-		m.props = map[string]string{"KEYS": l.name("k", i) + " " + l.name("键", i), "UNIQ_KEY": protocol.NewUniqKey(), "colour": "grün", "shade": []string{"dark", "light"}[i%2], "WAIT": "true"}
+		m.props = map[string]string{
+			"KEYS": l.name("k", i) + " " + l.name("键", i), "UNIQ_KEY": protocol.NewUniqKey(), "colour": "grün",
+			"shade": []string{"dark", "light"}[i%2], "WAIT": "true",
+		}
 		if tag := tags[i%len(tags)]; tag != "" {
 			m.props["TAGS"] = tag
 		}
@@ -198,7 +208,9 @@ func (l *ledger) sendInner(n *node) {
 		if n.noAttributes {
 			return
 		}
-		m := message{topic: innerTopic, props: map[string]string{"UNIQ_KEY": protocol.NewUniqKey(), "KEYS": l.name("inner", i), "TAGS": "TagI"}}
+		m := message{
+			topic: innerTopic, props: map[string]string{"UNIQ_KEY": protocol.NewUniqKey(), "KEYS": l.name("inner", i), "TAGS": "TagI"},
+		}
 		h := m.header()
 		h.Batch = true
 		for j := range 2 + i {
@@ -222,7 +234,11 @@ func (l *ledger) sendLight(n *node) {
 			return
 		}
 		body := l.name("light", i)
-		m := message{topic: plainTopic, queue: 2, body: body, props: map[string]string{"INNER_MULTI_DISPATCH": strings.Join(n.lightQueues, ","), "KEYS": body}}
+		m := message{
+			topic: plainTopic, queue: 2, body: body, props: map[string]string{
+				"INNER_MULTI_DISPATCH": strings.Join(n.lightQueues, ","), "KEYS": body,
+			},
+		}
 		l.acked(&m, n.send(n.addr, m))
 		for _, q := range n.lightQueues {
 			l.expect(queueName(q, 0), body)
@@ -262,8 +278,9 @@ func (l *ledger) sendBack(n *node) {
 		body := l.name("back", i)
 		h := n.send(n.addr, message{topic: plainTopic, body: body, props: map[string]string{"KEYS": body, "TAGS": "TagR"}})
 		at := n.awaitReadable(h.MsgID)
-		n.mustCall(&protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: fieldsOf("offset", fmt.Sprint(at), "group", to.group,
-			"delayLevel", to.level, "originMsgId", h.MsgID, "originTopic", plainTopic, "unitMode", "false", "maxReconsumeTimes", "16")})
+		n.mustCall(&protocol.Command{Code: protocol.CodeConsumerSendMsgBack,
+			Fields: fieldsOf("offset", fmt.Sprint(at), "group", to.group,
+				"delayLevel", to.level, "originMsgId", h.MsgID, "originTopic", plainTopic, "unitMode", "false", "maxReconsumeTimes", "16")})
 		l.expect(to.queue, body)
 	}
 }
@@ -306,7 +323,8 @@ func (l *ledger) sendCrossing(n *node) {
 	n.t.Helper()
 	for i, prop := range []string{"DELAY", "TIMER_DELAY_MS"} {
 		body := l.name("crossing", i)
-		n.send(n.addr, message{topic: crossTopic, body: body, props: map[string]string{prop: []string{fmt.Sprint(crossLevel), "9000"}[i]}})
+		n.send(n.addr,
+			message{topic: crossTopic, body: body, props: map[string]string{prop: []string{fmt.Sprint(crossLevel), "9000"}[i]}})
 		l.crossing = append(l.crossing, body)
 	}
 	l.awaitDispatch(n)
@@ -315,7 +333,9 @@ func (l *ledger) sendCrossing(n *node) {
 // awaitDispatch waits until one more message is in its queue: then all before it are.
 func (l *ledger) awaitDispatch(n *node) {
 	n.t.Helper()
-	m := message{topic: plainTopic, queue: 3, body: l.name("last", 0), props: map[string]string{"KEYS": l.name("last", 0), "shade": "dark"}}
+	m := message{
+		topic: plainTopic, queue: 3, body: l.name("last", 0), props: map[string]string{"KEYS": l.name("last", 0), "shade": "dark"},
+	}
 	h := n.send(n.addr, m)
 	l.acked(&m, h)
 	n.await(func() string {
@@ -356,7 +376,9 @@ func (l *ledger) transact(n *node) {
 	for i := range 4 {
 		h := half{body: l.name("half", i)}
 		h.sent = n.send(n.addr, message{topic: transTopic, body: h.body, sysFlag: protocol.SysFlagPrepared,
-			props: map[string]string{"TRAN_MSG": "true", "PGROUP": "P", "KEYS": h.body, "UNIQ_KEY": protocol.NewUniqKey(), "TAGS": "TagT"}})
+			props: map[string]string{
+				"TRAN_MSG": "true", "PGROUP": "P", "KEYS": h.body, "UNIQ_KEY": protocol.NewUniqKey(), "TAGS": "TagT",
+			}})
 		l.open = append(l.open, h)
 	}
 	for i, h := range append(before, l.open[:2]...) {

@@ -49,7 +49,9 @@ const failoverTopic = "Failover"
 
 func newReplicaSet(t *testing.T, controllers []string, java ...bool) *replicaSet {
 	t.Helper()
-	s := &replicaSet{t: t, controllers: controllers, java: java, client: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Second})}
+	s := &replicaSet{
+		t: t, controllers: controllers, java: java, client: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Second}),
+	}
 	t.Cleanup(s.client.Close)
 	s.nameServer = goNameServer(t)
 	for range java {
@@ -134,7 +136,8 @@ func (s *replicaSet) await(what string, f func(*protocol.ReplicasInfo) bool) (ac
 	}()
 	harness.Eventually(s.t, func() (last error) {
 		for _, addr := range s.controllers {
-			resp, err := s.client.Invoke(s.t.Context(), addr, &protocol.Command{Code: protocol.CodeControllerGetSyncStateData, Body: []byte(`["broker-a"]`)})
+			resp, err := s.client.Invoke(s.t.Context(), addr,
+				&protocol.Command{Code: protocol.CodeControllerGetSyncStateData, Body: []byte(`["broker-a"]`)})
 			var body protocol.BrokerReplicasInfo
 			if err == nil {
 				err = protocol.Unmarshal(resp.Body, &body)
@@ -166,7 +169,8 @@ func (s *replicaSet) injectFault(old int, fault syscall.Signal) {
 		s.nodes[old].stop(fault == syscall.SIGKILL)
 	}
 	s.load.await(next, count+1)
-	s.t.Logf("%v of the %s master: the %s one acknowledges %s later", fault, s.nodes[old], s.nodes[1-old], s.load.firstAfter(next, began).Round(time.Millisecond))
+	s.t.Logf("%v of the %s master: the %s one acknowledges %s later", fault, s.nodes[old], s.nodes[1-old],
+		s.load.firstAfter(next, began).Round(time.Millisecond))
 	if fault != syscall.SIGSTOP {
 		s.nodes[old] = s.dirs[old].start(s.java[old])
 		return
@@ -213,7 +217,8 @@ func (s *producerLoad) send(ctx context.Context, addr string) {
 	for i := 0; ctx.Err() == nil; i++ {
 		m := message{topic: failoverTopic, body: fmt.Sprint(addr, "-", i)}
 		resp, err := client.Invoke(ctx, addr, &protocol.Command{
-			Code: protocol.CodeSendMessageV2, Header: m.header(), Body: []byte(m.body), Language: protocol.LanguageGo, Version: protocol.Version,
+			Code: protocol.CodeSendMessageV2, Header: m.header(), Body: []byte(m.body), Language: protocol.LanguageGo,
+			Version: protocol.Version,
 		})
 		if err != nil || resp.Status != protocol.RespSuccess {
 			time.Sleep(2 * time.Millisecond) // a slave, or a broker that is gone
@@ -287,7 +292,8 @@ func controllerConf(t *testing.T, n int) (files, addrs []string) {
 	for i := range n {
 		file := filepath.Join(dir, fmt.Sprintf("controller-n%d.conf", i))
 		text := fmt.Sprintf("controllerDLegerGroup = group1\ncontrollerDLegerPeers = %s\ncontrollerDLegerSelfId = n%d\n"+
-			"controllerStorePath=%s\nconfigStorePath=%s/changed.properties\nmappedFileSize=1048576\n", strings.Join(peers, ";"), i, dir, dir)
+			"controllerStorePath=%s\nconfigStorePath=%s/changed.properties\nmappedFileSize=1048576\n", strings.Join(peers, ";"),
+			i, dir, dir)
 		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}

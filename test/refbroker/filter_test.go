@@ -63,15 +63,24 @@ func filterTranscript(n *node) []string {
 	s := &filterScript{node: n}
 	topic := func(name string) {
 		n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", name, "defaultTopic", "TBW102",
-			"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false")})
+			"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0",
+			"order", "false")})
 	}
 	topic(filterTopic)
 	topic("%RETRY%even")
 	s.checkConfigs()
 	s.heartbeats(1)
 	for i := range 10 {
-		s.send(n.addr, message{topic: filterTopic, body: fmt.Sprint("m", i), props: map[string]string{"n": fmt.Sprint(i), "TAGS": fmt.Sprint("T", i%2), "WAIT": "true"}})
-		s.send(n.addr, message{topic: "%RETRY%even", body: fmt.Sprint("r", i), props: map[string]string{"n": fmt.Sprint(i), "RETRY_TOPIC": filterTopic, "WAIT": "true"}})
+		s.send(n.addr, message{
+			topic: filterTopic, body: fmt.Sprint("m", i), props: map[string]string{
+				"n": fmt.Sprint(i), "TAGS": fmt.Sprint("T", i%2), "WAIT": "true",
+			},
+		})
+		s.send(n.addr, message{
+			topic: "%RETRY%even", body: fmt.Sprint("r", i), props: map[string]string{
+				"n": fmt.Sprint(i), "RETRY_TOPIC": filterTopic, "WAIT": "true",
+			},
+		})
 	}
 	s.dispatched(10)
 	s.pulls()
@@ -86,8 +95,10 @@ func filterTranscript(n *node) []string {
 // checkConfigs has the broker check expressions.
 func (s *filterScript) checkConfigs() {
 	for _, e := range []string{
-		"n > 3", "n IN ('1', '2')", "", "n >", "n > 'x'", "n = NULL", "n BETWEEN 5 AND 1", "n BETWEEN 1 AND 'x'", "n = 0.0", "n = 9223372036854775808",
-		"n NOT 5", "n IS 5", "(n", "+ )", "n @ 5", "n = @", "n = 'x", "5", "NOT n > 5", "n = 1 b ?", "n IN ('1','2','3','4','5','6') > 3", "n = é",
+		"n > 3", "n IN ('1', '2')", "", "n >", "n > 'x'", "n = NULL", "n BETWEEN 5 AND 1", "n BETWEEN 1 AND 'x'", "n = 0.0",
+		"n = 9223372036854775808",
+		"n NOT 5", "n IS 5", "(n", "+ )", "n @ 5", "n = @", "n = 'x", "5", "NOT n > 5", "n = 1 b ?",
+		"n IN ('1','2','3','4','5','6') > 3", "n = é",
 		"n =\n\t 'ä' ?", strings.Repeat("(", 20_000), "TRUE = 5", "n = 1e999",
 	} {
 		s.checkConfig(protocol.SubscriptionData{Topic: filterTopic, SubString: e, ExpressionType: protocol.ExpressionSQL92})
@@ -118,7 +129,8 @@ func (s *filterScript) invoke(cmd *protocol.Command) *protocol.Command {
 // heartbeats joins groups with subscriptions of a version.
 func (s *filterScript) heartbeats(version int64) {
 	groups := map[string][]protocol.SubscriptionData{
-		"even":   {{Topic: filterTopic, SubString: "n IN ('0','2','4','6','8')", ExpressionType: "SQL92"}, {Topic: "%RETRY%even", SubString: "TRUE", ExpressionType: "SQL92"}},
+		"even": {{Topic: filterTopic, SubString: "n IN ('0','2','4','6','8')", ExpressionType: "SQL92"},
+			{Topic: "%RETRY%even", SubString: "TRUE", ExpressionType: "SQL92"}},
 		"broken": {{Topic: filterTopic, SubString: "n >", ExpressionType: "SQL92"}},
 		"tagged": {{Topic: filterTopic, SubString: "T1", TagsSet: []string{"T1"}, ExpressionType: "TAG"}},
 		"moving": {{Topic: filterTopic, SubString: fmt.Sprintf("n > %d", 5+version), ExpressionType: "SQL92"}},
@@ -164,7 +176,9 @@ func (s *filterScript) pulls() {
 		}
 	}
 	s.pull(&protocol.PullMessageRequestHeader{ConsumerGroup: "even", Topic: "%RETRY%even", SubVersion: 1})
-	for _, e := range []string{"n > 3", "n > 3.5", "n = 'x'", "n >", "", "missing IS NULL", "n > 'x'", "TAGS = 'T1'", "n BETWEEN 2 AND 4", "UNIQ_KEY > 5"} {
+	for _, e := range []string{
+		"n > 3", "n > 3.5", "n = 'x'", "n >", "", "missing IS NULL", "n > 'x'", "TAGS = 'T1'", "n BETWEEN 2 AND 4", "UNIQ_KEY > 5",
+	} {
 		s.inline("SQL92", e)
 	}
 	s.inline("FOO", "n > 3")
@@ -174,7 +188,9 @@ func (s *filterScript) pulls() {
 }
 
 func (s *filterScript) inline(kind, expression string) {
-	s.pull(&protocol.PullMessageRequestHeader{ConsumerGroup: "inline", Topic: filterTopic, Subscription: expression, ExpressionType: kind, SysFlag: protocol.PullSubscription})
+	s.pull(&protocol.PullMessageRequestHeader{
+		ConsumerGroup: "inline", Topic: filterTopic, Subscription: expression, ExpressionType: kind, SysFlag: protocol.PullSubscription,
+	})
 }
 
 // pull pulls from the start and records the messages.
@@ -184,7 +200,8 @@ func (s *filterScript) pull(h *protocol.PullMessageRequestHeader) {
 	resp := s.invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
 	var header protocol.PullMessageResponseHeader
 	header.Decode(resp.Fields) //nolint:errcheck // refusals have none
-	s.record("pull %s %s %s %q version %d: code %d %q next %d %s", h.Topic, h.ConsumerGroup, h.ExpressionType, h.Subscription, h.SubVersion,
+	s.record("pull %s %s %s %q version %d: code %d %q next %d %s", h.Topic, h.ConsumerGroup, h.ExpressionType,
+		h.Subscription, h.SubVersion,
 		resp.Status, resp.Remark, header.NextBeginOffset, pulledBodies(s.t, resp))
 }
 
@@ -210,8 +227,9 @@ func (s *filterScript) longPoll() {
 			s.send(s.addr, message{topic: filterTopic, body: "late" + n, props: map[string]string{"n": n, "WAIT": "true"}})
 		}
 	})
-	h := &protocol.PullMessageRequestHeader{ConsumerGroup: "even", Topic: filterTopic, QueueOffset: 10, MaxMsgNums: 32, SubVersion: 1,
-		SysFlag: protocol.PullSuspend, SuspendTimeoutMillis: 10_000}
+	h := &protocol.PullMessageRequestHeader{ConsumerGroup: "even", Topic: filterTopic, QueueOffset: 10, MaxMsgNums: 32,
+		SubVersion: 1,
+		SysFlag:    protocol.PullSuspend, SuspendTimeoutMillis: 10_000}
 	for {
 		resp := s.invoke(&protocol.Command{Code: protocol.CodePullMessage, Header: h})
 		if bodies := pulledBodies(s.t, resp); len(bodies) > 0 || resp.Status != protocol.RespPullRetryImmediately {

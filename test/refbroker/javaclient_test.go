@@ -53,7 +53,8 @@ func TestJavaStaticTopic(t *testing.T) {
 			names := goNameServer(t)
 			for _, name := range []string{"broker-a", "broker-b"} {
 				// Consumers in a long poll at a Java broker would see the move only when the poll expires.
-				newStoreDir(t, map[string]string{"namesrvAddr": names, "brokerName": name, "longPollingEnable": "false"}).start(slices.Contains(java, name))
+				newStoreDir(t,
+					map[string]string{"namesrvAddr": names, "brokerName": name, "longPollingEnable": "false"}).start(slices.Contains(java, name))
 			}
 			// Java's broker reports a successful start even if its first registration has failed.
 			harness.Eventually(t, func() error {
@@ -65,7 +66,9 @@ func TestJavaStaticTopic(t *testing.T) {
 			})
 			mappings := t.TempDir() // where mqadmin keeps them
 			harness.RunJavaClient(t, "-Djava.io.tmpdir="+mappings, "StaticTopics", names)
-			for _, c := range [][2]string{{"remappingStaticTopic -b broker-a", "new mapping"}, {"topicStatus", `__syslo__global__ +1 +0 +20000 `}} {
+			for _, c := range [][2]string{
+				{"remappingStaticTopic -b broker-a", "new mapping"}, {"topicStatus", `__syslo__global__ +1 +0 +20000 `},
+			} {
 				cmd := exec.Command(admin, strings.Fields(c[0]+" -t JavaStatic -n "+names)...)
 				cmd.Env = append(os.Environ(), "TMPDIR="+mappings)
 				if out, err := cmd.CombinedOutput(); err != nil || !regexp.MustCompile(c[1]).Match(out) {

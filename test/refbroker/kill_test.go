@@ -129,7 +129,8 @@ func (s *killStats) String() string {
 		"start to ready median %s, slowest %s",
 		s.flush, s.rounds, s.killsDuringStart, l.Sent, l.Acked, l.Failed, l.Unknown, l.Received, l.Received-l.Acked+l.Lost,
 		l.Lost, l.Duplicated, l.OutOfOrder, l.Corrupt, s.files,
-		s.recoveryTimes[len(s.recoveryTimes)/2].Round(time.Millisecond), s.recoveryTimes[len(s.recoveryTimes)-1].Round(time.Millisecond))
+		s.recoveryTimes[len(s.recoveryTimes)/2].Round(time.Millisecond),
+		s.recoveryTimes[len(s.recoveryTimes)-1].Round(time.Millisecond))
 }
 
 // killedBroker is a broker that is killed and restarted on the same store.

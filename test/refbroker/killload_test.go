@@ -279,11 +279,13 @@ func (c *killCheck) read(queue int, from int64, f func(m *protocol.Message)) int
 			return at
 		}
 		if resp.Status != protocol.RespSuccess || header.MinOffset != 0 {
-			c.t.Fatalf("pull of queue %d from %d: code %d %s, min %d, max %d", queue, at, resp.Status, resp.Remark, header.MinOffset, header.MaxOffset)
+			c.t.Fatalf("pull of queue %d from %d: code %d %s, min %d, max %d", queue, at, resp.Status, resp.Remark,
+				header.MinOffset, header.MaxOffset)
 		}
 		err := protocol.DecodeMessages(resp.Body, func(m *protocol.Message) error {
 			if m.QueueOffset != at || m.QueueID != int32(queue) || !m.VerifyBody() {
-				return fmt.Errorf("queue %d offset %d: found queue %d offset %d, checksum good: %v", queue, at, m.QueueID, m.QueueOffset, m.VerifyBody())
+				return fmt.Errorf("queue %d offset %d: found queue %d offset %d, checksum good: %v", queue, at, m.QueueID,
+					m.QueueOffset, m.VerifyBody())
 			}
 			f(m)
 			at++
@@ -300,7 +302,8 @@ func (c *killCheck) readNew() {
 	c.t.Helper()
 	for q := range c.next {
 		c.next[q] = c.read(q, c.next[q], func(m *protocol.Message) {
-			id, own := c.journal.RecordDelivery(0, &driver.Received{Topic: killTopic, Broker: "broker-a", Queue: int32(q), Offset: m.QueueOffset, Body: m.Body}, 0)
+			id, own := c.journal.RecordDelivery(0,
+				&driver.Received{Topic: killTopic, Broker: "broker-a", Queue: int32(q), Offset: m.QueueOffset, Body: m.Body}, 0)
 			if own && m.QueueOffset%64 == 0 {
 				c.keys = append(c.keys, messageID(id.Producer, id.Sequence))
 			}
@@ -331,7 +334,8 @@ func (c *killCheck) readAll() {
 			}
 		})
 		if found != len(c.acked[q]) || end < c.next[q] {
-			c.t.Errorf("queue %d: %d of %d acknowledged messages in their places, end %d after %d", q, found, len(c.acked[q]), end, c.next[q])
+			c.t.Errorf("queue %d: %d of %d acknowledged messages in their places, end %d after %d", q, found, len(c.acked[q]),
+				end, c.next[q])
 		}
 	}
 }
@@ -366,5 +370,6 @@ func (c *killCheck) lookUpSome(random *rand.Rand) {
 
 // hasViolation reports whether the ledger shows an error of the broker.
 func (c *killCheck) hasViolation(l *results.Ledger) bool {
-	return l.Lost+l.Duplicated+l.OutOfOrder+l.Corrupt+l.Foreign > 0 || len(l.FailedChecks()) > 0 || l.Acked == 0 || l.Sent != l.Acked+l.Failed+l.Unknown
+	return l.Lost+l.Duplicated+l.OutOfOrder+l.Corrupt+l.Foreign > 0 || len(l.FailedChecks()) > 0 || l.Acked == 0 ||
+		l.Sent != l.Acked+l.Failed+l.Unknown
 }

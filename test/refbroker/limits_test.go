@@ -105,8 +105,10 @@ func TestLimits(t *testing.T) {
 }
 
 func limitTranscript(n *node) (output []string) {
-	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", limitTopic, "defaultTopic", "TBW102",
-		"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false")})
+	n.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic,
+		Fields: fieldsOf("topic", limitTopic, "defaultTopic", "TBW102",
+			"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0",
+			"order", "false")})
 	for _, s := range badSends() {
 		h := s.h
 		h.ProducerGroup = "P"

@@ -55,7 +55,8 @@ func (f *storeDir) startSecondBroker(java bool) string {
 		home: filepath.Join(filepath.Dir(f.dir), "other")}
 	text, err := os.ReadFile(f.conf)
 	if err == nil {
-		text = bytes.Replace(text, fmt.Appendf(nil, "listenPort=%d", f.port), fmt.Appendf(nil, "listenPort=%d", harness.BrokerPort(f.t)), 1)
+		text = bytes.Replace(text, fmt.Appendf(nil, "listenPort=%d", f.port),
+			fmt.Appendf(nil, "listenPort=%d", harness.BrokerPort(f.t)), 1)
 		err = os.WriteFile(other.conf, text, 0o644)
 	}
 	if err != nil {

@@ -15,7 +15,8 @@ func TestMqadminReplication(t *testing.T) {
 	m := master.start(false)
 	s := slave.start(false)
 	m.awaitSlave()
-	a.want(all("#MasterAddr\t"+m.addr, "#SlaveNum\t1\n", "#InSyncSlaveNum\t1\n", " OK "), "haStatus", "-n", "127.0.0.1:1", "-b", m.addr)
+	a.want(all("#MasterAddr\t"+m.addr, "#SlaveNum\t1\n", "#InSyncSlaveNum\t1\n", " OK "), "haStatus", "-n", "127.0.0.1:1",
+		"-b", m.addr)
 	a.want(all("#MasterAddr\t127.0.0.1:", "#CommitLogMaxOffset"), "haStatus", "-n", "127.0.0.1:1", "-b", s.addr)
 
 	conf, addrs := controllerConf(t, 1)
@@ -25,8 +26,10 @@ func TestMqadminReplication(t *testing.T) {
 	leader := r.awaitInSync()
 	ns := r.nameServer
 	a.want(all("#SyncStateSetNums\t2", r.dirs[leader].addr), "getSyncStateSet", "-a", addrs[0], "-b", "broker-a")
-	a.want(all("#clusterName\tDefaultCluster", "#brokerName\tbroker-a", "epoch=1, startOffset=0"), "getBrokerEpoch", "-n", ns, "-b", "broker-a")
-	a.want(all("#BrokerMasterAddr\t"+r.dirs[1-leader].addr), "electMaster", "-a", addrs[0], "-b", "2", "-bn", "broker-a", "-c", "DefaultCluster")
+	a.want(all("#clusterName\tDefaultCluster", "#brokerName\tbroker-a", "epoch=1, startOffset=0"), "getBrokerEpoch", "-n",
+		ns, "-b", "broker-a")
+	a.want(all("#BrokerMasterAddr\t"+r.dirs[1-leader].addr), "electMaster", "-a", addrs[0], "-b", "2", "-bn", "broker-a",
+		"-c", "DefaultCluster")
 	if got := r.awaitInSync(); got == leader {
 		t.Error("the master is still the same")
 	}

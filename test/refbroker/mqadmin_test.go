@@ -67,7 +67,8 @@ func mqadminTranscript(t *testing.T, c profiles.Cluster) {
 	a.want(all("create topic to "+addr+" success."), "updateTopic", "-n", ns, "-b", addr, "-t", adminTopic, "-r", "4", "-w", "4")
 	batches := adminTopic + "Batches"
 	a.want(all("create topic to "+addr+" success."), "updateTopic", "-n", ns, "-b", addr, "-t", batches, "-a", "+queue.type=BatchCQ")
-	if out := a.run("updateTopic", "-n", ns, "-b", addr, "-t", batches, "-a", "+queue.type=SimpleCQ"); !strings.Contains(out, "unchangeable") {
+	if out := a.run("updateTopic", "-n", ns, "-b", addr, "-t", batches, "-a",
+		"+queue.type=SimpleCQ"); !strings.Contains(out, "unchangeable") {
 		t.Errorf("the kind of a topic's queues was changed:\n%s", out)
 	}
 	a.await(adminTopic, "topicList", "-n", ns)
@@ -81,7 +82,8 @@ func mqadminTranscript(t *testing.T, c profiles.Cluster) {
 		t.Fatalf("sendMessage printed no id:\n%s", sent)
 	}
 	a.await("broker-a", "topicStatus", "-n", ns, "-t", adminTopic)
-	a.want(all("hello", "key-1", "TagA"), "consumeMessage", "-n", ns, "-t", adminTopic, "-b", "broker-a", "-i", "2", "-o", "0", "-c", "1")
+	a.want(all("hello", "key-1", "TagA"), "consumeMessage", "-n", ns, "-t", adminTopic, "-b", "broker-a", "-i", "2", "-o",
+		"0", "-c", "1")
 	a.await(id, "queryMsgByKey", "-n", ns, "-t", adminTopic, "-k", "key-1")
 	a.want(all("key-1", "TagA", "Queue ID:            2"), "queryMsgById", "-n", ns, "-t", adminTopic, "-i", id)
 

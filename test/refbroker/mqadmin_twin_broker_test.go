@@ -22,7 +22,8 @@ func brokerTwins(w *twins) {
 		{line: "getBrokerConfig -c DefaultCluster", sorted: true},
 		{line: "updateColdDataFlowCtrGroupConfig -b MASTER -g TwinShop -v 10"},
 		{line: "getColdDataFlowCtrInfo -c DefaultCluster", sorted: true},
-		{line: "removeColdDataFlowCtrGroupConfig -c DefaultCluster -g TwinShop", before: "updateColdDataFlowCtrGroupConfig -c DefaultCluster -g TwinShop -v 10", sorted: true},
+		{line: "removeColdDataFlowCtrGroupConfig -c DefaultCluster -g TwinShop",
+			before: "updateColdDataFlowCtrGroupConfig -c DefaultCluster -g TwinShop -v 10", sorted: true},
 		{line: "setCommitLogReadAheadMode -b MASTER -m 0"},
 		{line: "resetMasterFlushOffset -b SLAVE -o 5"},
 

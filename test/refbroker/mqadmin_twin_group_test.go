@@ -87,17 +87,22 @@ func (w *twins) join(groups ...string) (leave func()) {
 	w.t.Helper()
 	member := remoting.NewClient(remoting.ClientOptions{Timeout: harness.Timeout})
 	w.t.Cleanup(member.Close)
-	subscriptions := []protocol.SubscriptionData{{Topic: "TwinStock", SubString: "red || blue", TagsSet: []string{"red", "blue"}, ExpressionType: protocol.ExpressionTag}}
+	subscriptions := []protocol.SubscriptionData{
+		{Topic: "TwinStock", SubString: "red || blue", TagsSet: []string{"red", "blue"}, ExpressionType: protocol.ExpressionTag},
+	}
 	member.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) {
 		resp := r.Response()
 		resp.Body = protocol.Marshal(&protocol.ConsumerRunningInfo{
 			Properties:      map[string]string{"PROP_CONSUME_TYPE": "CONSUME_PASSIVELY", "PROP_CONSUMER_START_TIMESTAMP": "1700000000000"},
 			SubscriptionSet: subscriptions,
 			MQTable: map[protocol.MessageQueue]protocol.ProcessQueueInfo{
-				{Topic: "TwinStock", BrokerName: "broker-a"}:             {CommitOffset: 1, CachedMsgCount: 2, LastPullTimestamp: 1700000000000},
+				{Topic: "TwinStock", BrokerName: "broker-a"}: {CommitOffset: 1, CachedMsgCount: 2,
+					LastPullTimestamp: 1700000000000},
 				{Topic: "TwinStock", BrokerName: "broker-b", QueueID: 1}: {Locked: true},
 			},
-			MQPopTable:  map[protocol.MessageQueue]protocol.PopProcessQueueInfo{{Topic: "TwinStock", BrokerName: "broker-b"}: {WaitAckCount: 3}},
+			MQPopTable: map[protocol.MessageQueue]protocol.PopProcessQueueInfo{
+				{Topic: "TwinStock", BrokerName: "broker-b"}: {WaitAckCount: 3},
+			},
 			StatusTable: map[string]protocol.ConsumeStatus{"TwinStock": {PullRT: 1.5, ConsumeOKTPS: 20.25, ConsumeFailedMsgs: 4}},
 		})
 		r.Reply(resp)
@@ -110,7 +115,8 @@ func (w *twins) join(groups ...string) (leave func()) {
 		})
 	}
 	beat.ConsumerDataSet = append(beat.ConsumerDataSet, protocol.ConsumerData{
-		GroupName: "TwinEverybody", ConsumeType: "CONSUME_ACTIVELY", MessageModel: "BROADCASTING", ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
+		GroupName: "TwinEverybody", ConsumeType: "CONSUME_ACTIVELY", MessageModel: "BROADCASTING",
+		ConsumeFromWhere: "CONSUME_FROM_LAST_OFFSET",
 	})
 	const oldest = 63 // V3_1_8, which clients in C++ say they are
 	masters := strings.Fields(strings.NewReplacer(w.places...).Replace("MASTER OTHER"))

@@ -43,7 +43,8 @@ func messageTwins(w *twins) {
 	if id == "" {
 		w.t.Fatalf("sendMessage printed no id:\n%s", sent)
 	}
-	w.run("sendMessage -t RMQ_SYS_TRACE_TOPIC -k " + id + " -p SubAfter\x01request\x01" + id + "\x015\x01false\x01twin\x010\x011797786732994\x01TwinShop\x02")
+	w.run("sendMessage -t RMQ_SYS_TRACE_TOPIC -k " + id + " -p SubAfter\x01request\x01" + id +
+		"\x015\x01false\x01twin\x010\x011797786732994\x01TwinShop\x02")
 	w.java.await("TwinShop", w.args("queryMsgTraceById -i "+id)...) // then the index has all that was sent
 	w.sameMessages(
 		"queryMsgByKey -k twin -t "+topic,

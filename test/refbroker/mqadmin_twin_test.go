@@ -42,7 +42,9 @@ type twin struct {
 func TestMqadminTwins(t *testing.T) {
 	t.Parallel()
 	w := newTwins(t)
-	for _, part := range []func(*twins){helpTwins, topicTwins, nameServerTwins, groupTwins, userTwins, messageTwins, exportTwins, brokerTwins} {
+	for _, part := range []func(*twins){
+		helpTwins, topicTwins, nameServerTwins, groupTwins, userTwins, messageTwins, exportTwins, brokerTwins,
+	} {
 		part(w)
 	}
 }
@@ -59,7 +61,8 @@ type twins struct {
 func newTwins(t *testing.T) *twins {
 	t.Helper()
 	path := harness.Program(t, "mqadmin")
-	c, err := refbroker.Start(t.Context(), refbroker.Config{Brokers: 2, Slaves: 1, Controllers: 1, NameServer: map[string]string{"orderMessageEnable": "true"}})
+	c, err := refbroker.Start(t.Context(),
+		refbroker.Config{Brokers: 2, Slaves: 1, Controllers: 1, NameServer: map[string]string{"orderMessageEnable": "true"}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,8 @@ func TestRejections(t *testing.T) {
 // checkRejections expects at least want different rejections from Java's broker or from refbroker.
 func checkRejections(t *testing.T, java bool, want int) {
 	settings := map[string]string{
-		"autoCreateTopicEnable": "false", "rejectTransactionMessage": "true", "timerWheelEnable": "true", "brokerFastFailureEnable": "true",
+		"autoCreateTopicEnable": "false", "rejectTransactionMessage": "true", "timerWheelEnable": "true",
+		"brokerFastFailureEnable":     "true",
 		"sendThreadPoolQueueCapacity": "50", "enableSlaveActingMaster": "true",
 		"autoCreateSubscriptionGroup": "false",
 	}
@@ -133,7 +134,8 @@ func (r *rejector) sends() {
 	r.wantRejected("no group", sendRequest("%RETRY%nobody", "", 1))
 	r.wantRejected("large body", sendRequest(rejectionTopic, "", 65537))
 	r.wantRejected("transaction", sendRequest(rejectionTopic, "TRAN_MSG\x01true\x02", 1))
-	r.wantRejected("late timer", sendRequest(rejectionTopic, fmt.Sprintf("TIMER_DELIVER_MS\x01%d\x02", time.Now().Add(1000*time.Hour).UnixMilli()), 1))
+	r.wantRejected("late timer",
+		sendRequest(rejectionTopic, fmt.Sprintf("TIMER_DELIVER_MS\x01%d\x02", time.Now().Add(1000*time.Hour).UnixMilli()), 1))
 	queue := sendRequest(rejectionTopic, "", 1)
 	queue.Header.(*protocol.SendMessageRequestHeader).QueueID = 9
 	r.wantRejected("no queue", queue)
@@ -152,7 +154,8 @@ func (r *rejector) sends() {
 
 func (r *rejector) topic(name string, order bool) {
 	r.mustCall(&protocol.Command{Code: protocol.CodeUpdateAndCreateTopic, Fields: fieldsOf("topic", name, "defaultTopic", "TBW102",
-		"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", fmt.Sprint(order))})
+		"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0",
+		"order", fmt.Sprint(order))})
 }
 
 func (r *rejector) configure(text string) {
@@ -169,7 +172,8 @@ func (r *rejector) configured() {
 	r.wantRejected("write protected", sendRequest("Ordered", "", 1))
 	r.configure("brokerPermission=6")
 	r.configure("timerWheelEnable=false")
-	r.wantRejected("no timer", sendRequest(rejectionTopic, fmt.Sprintf("TIMER_DELIVER_MS\x01%d\x02", time.Now().Add(time.Hour).UnixMilli()), 1))
+	r.wantRejected("no timer",
+		sendRequest(rejectionTopic, fmt.Sprintf("TIMER_DELIVER_MS\x01%d\x02", time.Now().Add(time.Hour).UnixMilli()), 1))
 	r.configure("timerWheelEnable=true")
 }
 

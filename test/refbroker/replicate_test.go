@@ -95,7 +95,8 @@ func (n *node) awaitCopy(master *node) {
 			got.Forbidden = nil
 		}
 		d := differences(want, got)
-		return harness.Expect(d == "", "%s slave serves (+) what its %s master does not (-):\n%s\n%s", n, master, shorten(d), n.process.Output)
+		return harness.Expect(d == "", "%s slave serves (+) what its %s master does not (-):\n%s\n%s", n, master, shorten(d),
+			n.process.Output)
 	})
 }
 

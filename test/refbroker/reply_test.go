@@ -87,8 +87,10 @@ func (r *replier) checkResponses() {
 		resp := r.reply(n%2 == 0, tc.props...)
 		var out protocol.SendMessageResponseHeader
 		err := out.Decode(resp.Fields)
-		if err != nil || resp.Status != tc.code || resp.Remark != tc.remark || out.QueueOffset != int64(n) || len(out.MsgID) != 32 || !out.TraceOn || out.Region != "DefaultRegion" {
-			r.t.Errorf("reply with %q: %d %q, %v %v, want %d %q, offset %d", tc.props, resp.Status, resp.Remark, resp.Fields, err, tc.code, tc.remark, n)
+		if err != nil || resp.Status != tc.code || resp.Remark != tc.remark || out.QueueOffset != int64(n) ||
+			len(out.MsgID) != 32 || !out.TraceOn || out.Region != "DefaultRegion" {
+			r.t.Errorf("reply with %q: %d %q, %v %v, want %d %q, offset %d", tc.props, resp.Status, resp.Remark, resp.Fields,
+				err, tc.code, tc.remark, n)
 		}
 	}
 	if n := len(r.pushes); n != 2 {
@@ -104,7 +106,9 @@ func (r *replier) checkPush() {
 	r.clientStatus <- 0
 	resp := r.reply(true, protocol.PropReplyToClient, "asks", protocol.PropCorrelationID, "c", protocol.PropMsgRegion, "elsewhere")
 	id, _ := resp.Fields.Get("msgId")
-	record := r.mustCall(&protocol.Command{Code: protocol.CodeViewMessageByID, Fields: fieldsOf("offset", offsetOf(r.t, id), "topic", replyTopic)})
+	record := r.mustCall(&protocol.Command{
+		Code: protocol.CodeViewMessageByID, Fields: fieldsOf("offset", offsetOf(r.t, id), "topic", replyTopic),
+	})
 	var m protocol.Message
 	if _, err := protocol.DecodeMessage(record.Body, &m); err != nil {
 		r.t.Fatal(err)
@@ -124,7 +128,8 @@ func (r *replier) checkPush() {
 		r.t.Errorf("pushed %q (-want +got):\n%s", push.Body, d)
 	}
 	props := map[string]string{"REPLY_TO_CLIENT": "asks", "CORRELATION_ID": "c", "MSG_REGION": "DefaultRegion", "TRACE_ON": "true"}
-	if d := cmp.Diff(props, propertiesOf(protocol.RemoveProperty(m.Properties, protocol.PropCRC32))); d != "" || m.SysFlag != 0 || m.Flag != 7 || m.ReconsumeTimes != 2 || string(m.Body) != "answer" {
+	if d := cmp.Diff(props, propertiesOf(protocol.RemoveProperty(m.Properties, protocol.PropCRC32))); d != "" ||
+		m.SysFlag != 0 || m.Flag != 7 || m.ReconsumeTimes != 2 || string(m.Body) != "answer" {
 		r.t.Errorf("stored %q, system flags %d (-want +got):\n%s", m.Body, m.SysFlag, d)
 	}
 	got := propertiesOf(fields["properties"])
@@ -136,12 +141,15 @@ func (r *replier) checkPush() {
 
 // checkUnstored checks that replies are pushed without being stored if storeReplyMessageEnable is off.
 func (r *replier) checkUnstored() {
-	r.mustCall(&protocol.Command{Code: protocol.CodeUpdateBrokerConfig, Fields: fieldsOf(), Body: []byte("storeReplyMessageEnable=false\n")})
+	r.mustCall(&protocol.Command{
+		Code: protocol.CodeUpdateBrokerConfig, Fields: fieldsOf(), Body: []byte("storeReplyMessageEnable=false\n"),
+	})
 	for _, tc := range []struct {
 		to   string
 		want string // the response's header fields
 	}{
-		{"asks", "MSG_REGION=DefaultRegion TRACE_ON=true msgId=0 queueId=0 queueOffset=0"}, {"away", "MSG_REGION=DefaultRegion TRACE_ON=true"},
+		{"asks", "MSG_REGION=DefaultRegion TRACE_ON=true msgId=0 queueId=0 queueOffset=0"}, {"away",
+			"MSG_REGION=DefaultRegion TRACE_ON=true"},
 	} {
 		if tc.to == "asks" {
 			r.clientStatus <- 0

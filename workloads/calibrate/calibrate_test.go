@@ -52,7 +52,8 @@ func TestMeasure(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	var parts []string
-	c, err := measureWithRetry(t.Context(), Options{Dir: dir, Command: echo(), Notice: func(s i18n.Message) { parts = append(parts, s.Text) }}, tiny)
+	c, err := measureWithRetry(t.Context(),
+		Options{Dir: dir, Command: echo(), Notice: func(s i18n.Message) { parts = append(parts, s.Text) }}, tiny)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +119,8 @@ func TestMeasureInterrupted(t *testing.T) {
 				time.AfterFunc(20*time.Millisecond, func() { cancel(errors.New("enough")) })
 			}
 		}}, size)
-		if err == nil || !strings.Contains(err.Error(), "measuring the "+part) || !strings.Contains(err.Error(), "interrupted: enough") {
+		if err == nil || !strings.Contains(err.Error(), "measuring the "+part) ||
+			!strings.Contains(err.Error(), "interrupted: enough") {
 			t.Errorf("%s: %v", part, err)
 		}
 	}

@@ -82,7 +82,8 @@ func MeasureSyncs(ctx context.Context, f *os.File, size int64, length time.Durat
 	buf := randomBytes(size)
 	hist := results.NewHistogram()
 	began := time.Now()
-	for at := int64(0); (hist.TotalCount() == 0 || time.Since(began) < length) && ctx.Err() == nil; at = (at + size) % (syncFile / size * size) {
+	for at := int64(0); (hist.TotalCount() == 0 || time.Since(began) < length) &&
+		ctx.Err() == nil; at = (at + size) % (syncFile / size * size) {
 		one := time.Now()
 		buf[0]++
 		if _, err := f.WriteAt(buf, at); err != nil {

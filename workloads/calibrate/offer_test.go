@@ -98,7 +98,8 @@ func BenchmarkOffer(b *testing.B) {
 		half := offer(b, d, .3*limit, 2*time.Second)
 		maxBytes := offer(b, d, .6*limit, 2*time.Second)
 		over := offer(b, d, limit, 2*time.Second)
-		b.Logf("limit %.0f/s; offered 0.3: p99.9 %v late; offered 0.6: %.3f, %v behind, %d of %d acknowledged; offered 1: %.3f; %.3f allocations a message",
+		b.Logf("limit %.0f/s; offered 0.3: p99.9 %v late; offered 0.6: %.3f, %v behind, %d of %d acknowledged; offered 1: "+
+			"%.3f; %.3f allocations a message",
 			limit, half.late, maxBytes.rate/limit, maxBytes.behind, maxBytes.acked, maxBytes.planned, over.rate/limit, maxBytes.allocs)
 		note("limit/s", limit)
 		note("most/limit", over.rate/limit)

@@ -88,8 +88,10 @@ func TestSearchEnds(t *testing.T) {
 			}
 			return below(50_000)(s, try)
 		}, Found, 40_000, 30, true, true},
-		{"a start above what is allowed", Options{Start: 1000, Max: 500, Min: 1, Grow: 2, Tolerance: 0.05, MaxSteps: 9}, below(1e9), MaxReached, 500, 2, false, true},
-		{"few steps", Options{Start: 1000, Max: 1e6, Min: 1, Grow: 2, Tolerance: 0.01, MaxSteps: 5}, below(50_000), OutOfSteps, 16_000, 5, false, false},
+		{"a start above what is allowed", Options{Start: 1000, Max: 500, Min: 1, Grow: 2, Tolerance: 0.05, MaxSteps: 9},
+			below(1e9), MaxReached, 500, 2, false, true},
+		{"few steps", Options{Start: 1000, Max: 1e6, Min: 1, Grow: 2, Tolerance: 0.01, MaxSteps: 5}, below(50_000),
+			OutOfSteps, 16_000, 5, false, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -56,7 +56,8 @@ func explainNoPlan(c *results.Capacity) i18n.Message {
 	case outliers > 1 || (high > low*maxSpread && high/low > c.Result.Missed/c.Result.Rate):
 		return i18n.Coded("plan.noisy", "no plan: the runs contradict each other; use longer steps or a quieter machine")
 	case c.Result.End == string(Unmeasurable) && c.Inputs.Target > maxBlindFactor*c.Result.Rate:
-		return i18n.Coded("plan.unmeasurable", "no plan: --target is more than %d times the rate that could be measured", maxBlindFactor)
+		return i18n.Coded("plan.unmeasurable", "no plan: --target is more than %d times the rate that could be measured",
+			maxBlindFactor)
 	}
 	return i18n.None
 }
@@ -248,5 +249,6 @@ func drainRate(worked []results.Point, backlog int64) float64 {
 		return float64(backlog) * 1e3 / float64(all)
 	}
 	first := worked[0]
-	return 1e3 * max(float64(count)/float64(millis), float64(count+first.Ops[results.OpReceive].Count)/float64(millis+first.SpanMillis))
+	return 1e3 * max(float64(count)/float64(millis),
+		float64(count+first.Ops[results.OpReceive].Count)/float64(millis+first.SpanMillis))
 }

@@ -16,7 +16,8 @@ func TestDrainedWithoutBroadcast(t *testing.T) {
 	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "billing"}, {Name: "audit"}, {Name: "caches", Broadcast: true}}}
 	rec := &results.Record{
 		Run: results.Run{Phases: []results.Phase{{Name: "drain"}}, Ledger: results.Ledger{
-			Acked: 1000, Groups: []results.GroupLedger{{Name: "billing", Expected: 1000}, {Name: "audit", Expected: -1, Received: 500}, {Name: "caches", Expected: 3000}}}},
+			Acked: 1000, Groups: []results.GroupLedger{{Name: "billing", Expected: 1000},
+				{Name: "audit", Expected: -1, Received: 500}, {Name: "caches", Expected: 3000}}}},
 		Points: []results.Point{{Phase: "drain", SpanMillis: 100, Ops: map[string]results.OpPoint{results.OpReceive: {Count: 1000}}}},
 	}
 	if d := drainOf(rec, plan); d == nil || d.PerMessage != 1.5 || d.Rate != 10_000 {
@@ -36,7 +37,8 @@ func TestDrainedBySlowerGroup(t *testing.T) {
 			a := min(left[0], slower/10)
 			b := min(left[1], faster/10)
 			left = [2]int64{left[0] - a, left[1] - b}
-			rec.Points = append(rec.Points, results.Point{Phase: "drain", SpanMillis: 100, Ops: map[string]results.OpPoint{results.OpReceive: {Count: a + b}}})
+			rec.Points = append(rec.Points,
+				results.Point{Phase: "drain", SpanMillis: 100, Ops: map[string]results.OpPoint{results.OpReceive: {Count: a + b}}})
 		}
 		d := drainOf(rec, plan)
 		if d == nil || math.Abs(d.Rate/d.PerMessage/float64(slower)-1) > 0.05 {

@@ -130,7 +130,8 @@ func (s *Search) prepare() error {
 func (s *Search) parseThresholds() error {
 	plan := s.job.Plan
 	if plan.ConsumesOnly() || plan.Uses(workloads.OneWaySends) {
-		return runner.UsageError(i18n.Errorf("a capacity search needs acknowledged sends, and this workload only consumes or sends one-way"))
+		return runner.UsageError(
+			i18n.Errorf("a capacity search needs acknowledged sends, and this workload only consumes or sends one-way"))
 	}
 	s.record = &results.Capacity{}
 	for _, text := range s.config.Thresholds {
@@ -226,7 +227,12 @@ func (s *Search) setBounds(maxRate, tolerance, peak float64) {
 	c.Tolerance = tolerance
 	for _, o := range s.thresholds {
 		if t, ok := s.latencyOf(o); ok {
-			c.Latencies = append(c.Latencies, results.CapacityLatency{Threshold: o.Text, Operation: t.Op, Metric: t.Metric, Bound: t.Value})
+			c.Latencies = append(c.Latencies, results.CapacityLatency{
+				Threshold: o.Text,
+				Operation: t.Op,
+				Metric:    t.Metric,
+				Bound:     t.Value,
+			})
 		}
 	}
 	highest := maxWorkloadRate / c.Peak

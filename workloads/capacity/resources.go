@@ -94,7 +94,13 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 	}
 	if u.Planned > 0 {
 		share := float64(rejected) / float64(u.Planned)
-		all = append(all, results.ResourceUse{Name: Rejections, Used: share, Unit: "share", Exhausted: share > maxErrorShare, About: kind})
+		all = append(all, results.ResourceUse{
+			Name:      Rejections,
+			Used:      share,
+			Unit:      "share",
+			Exhausted: share > maxErrorShare,
+			About:     kind,
+		})
 	}
 	disk := results.ResourceUse{Name: Disk, Used: u.WriteBytesSec, Unit: "bytes/s"}
 	if c.Calibration != nil {
@@ -102,7 +108,13 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 	}
 	disk.Exhausted = nearLimit(disk)
 	if u.SyncFlush && u.IOStall != nil {
-		disk = results.ResourceUse{Name: Disk, Used: *u.IOStall, Limit: 1, Unit: "share", Exhausted: *u.IOStall >= stallShare || disk.Exhausted}
+		disk = results.ResourceUse{
+			Name:      Disk,
+			Used:      *u.IOStall,
+			Limit:     1,
+			Unit:      "share",
+			Exhausted: *u.IOStall >= stallShare || disk.Exhausted,
+		}
 	}
 	delivered := u.DeliveredSec * u.BodyBytes
 	cache := results.ResourceUse{
@@ -114,7 +126,12 @@ func brokerResources(c *results.Capacity, u *results.StepUse) (all []results.Res
 	if c.NodeCores == 0 { // an external cluster, whose disks and CPUs are unknown
 		return all
 	}
-	broker := results.ResourceUse{Name: BrokerCPU, Used: u.BrokerCPU, Limit: min(float64(c.NodeCores), coresOf(&c.Environment)), Unit: "cores"}
+	broker := results.ResourceUse{
+		Name:  BrokerCPU,
+		Used:  u.BrokerCPU,
+		Limit: min(float64(c.NodeCores), coresOf(&c.Environment)),
+		Unit:  "cores",
+	}
 	broker.Exhausted = nearLimit(broker)
 	return append(all, disk, cache, broker)
 }
@@ -134,7 +151,13 @@ func generatorResources(c *results.Capacity, s *results.CapacityStep) (all []res
 	machine.Exhausted = nearLimit(machine)
 	all = append(all, machine)
 	if c.Calibration != nil && c.NodeCores > 0 {
-		loop := results.ResourceUse{Name: Loopback, Used: u.SendsSec, Limit: c.Calibration.LoopbackPerSec, Unit: "/s", GeneratorSide: true}
+		loop := results.ResourceUse{
+			Name:          Loopback,
+			Used:          u.SendsSec,
+			Limit:         c.Calibration.LoopbackPerSec,
+			Unit:          "/s",
+			GeneratorSide: true,
+		}
 		loop.Exhausted = nearLimit(loop)
 		all = append(all, loop)
 	}
@@ -239,7 +262,8 @@ func (s *Search) addMessageUsage(run *results.Run, monitor *stepMonitor, u *resu
 			u.BodyBytes, u.SendsSec = float64(o.Bytes)/float64(o.Count), o.SendRate()
 		}
 	}
-	if n := len(monitor.logBytes); n > 1 && monitor.logBytes[0] >= 0 && monitor.logBytes[n-1] > monitor.logBytes[0] && run.Ledger.Acked > 0 {
+	if n := len(monitor.logBytes); n > 1 && monitor.logBytes[0] >= 0 && monitor.logBytes[n-1] > monitor.logBytes[0] &&
+		run.Ledger.Acked > 0 {
 		u.StoredBytes = float64(monitor.logBytes[n-1]-monitor.logBytes[0]) / float64(run.Ledger.Acked)
 	}
 	for _, p := range s.job.Plan.Producers {

@@ -38,8 +38,10 @@ func TestExhaustedResource(t *testing.T) {
 		bound   bool   // the result is a lower bound
 	}{
 		{"nothing", Missed, results.StepUse{BrokerCPU: 1, NodesCPU: 1, GeneratorCPU: 1, IOStall: &stalled}, "", false},
-		{"refusals explain the rest", Missed, results.StepUse{Planned: 1000, Rejected: map[string]int{"SYSTEM_BUSY": 50}, BrokerCPU: 8, NodesCPU: 8}, Rejections, false},
-		{"a refusal in a million is none", Missed, results.StepUse{Planned: 1e6, Rejected: map[string]int{"SYSTEM_BUSY": 1}}, "", false},
+		{"refusals explain the rest", Missed,
+			results.StepUse{Planned: 1000, Rejected: map[string]int{"SYSTEM_BUSY": 50}, BrokerCPU: 8, NodesCPU: 8}, Rejections, false},
+		{"a refusal in a million is none", Missed,
+			results.StepUse{Planned: 1e6, Rejected: map[string]int{"SYSTEM_BUSY": 1}}, "", false},
 		{"bytes to the disk", Missed, results.StepUse{WriteBytesSec: 480e6}, Disk, false},
 		{"waits for the disk", Missed, results.StepUse{WriteBytesSec: 1e6, SyncFlush: true, IOStall: &stalled}, Disk, false},
 		{"page cache", Missed, results.StepUse{ReadBytesSec: 50e6, DeliveredSec: 100_000, BodyBytes: 1000}, PageCache, false},
@@ -102,7 +104,8 @@ func TestPlanFor(t *testing.T) {
 	got := planFor(c)
 	want := results.CapacityPlan{
 		Target: 5000, PerBroker: 1000, Needed: 10, Brokers: 11, MinBrokers: 11, MaxBrokers: 11, Nodes: 33, // 5,000 ÷ (1,000 × 50 %)
-		StoredBytes: 1040, DiskUsable: diskUsable, DiskBytes: 500 * 1040 * 100 / diskUsable, DiskTotal: 500 * 1040 * 100 / diskUsable * 33, AnonBytes: 64 << 20, CacheBytes: 500 * 1040 * 60,
+		StoredBytes: 1040, DiskUsable: diskUsable, DiskBytes: 500 * 1040 * 100 / diskUsable,
+		DiskTotal: 500 * 1040 * 100 / diskUsable * 33, AnonBytes: 64 << 20, CacheBytes: 500 * 1040 * 60,
 		DrainRate: 30_000, BacklogIdle: 2, BacklogBusy: 60_000. / 25_000, OutageBacklog: 300_000, OutageBusy: 12,
 	}
 	if *got != want {
@@ -163,9 +166,14 @@ func TestPlanClaimsNoMoreThanWasMeasured(t *testing.T) {
 // The loopback limit is compared with sends, where a batch is one.
 func TestSendsOfAStep(t *testing.T) {
 	t.Parallel()
-	run := &results.Run{Phases: []results.Phase{{Name: "rush", EndMillis: 2000, Operations: []results.Operation{{Name: results.OpSend, Count: 3220, Rate: 1610, Sends: 120}}}}}
+	run := &results.Run{
+		Phases: []results.Phase{
+			{Name: "rush", EndMillis: 2000, Operations: []results.Operation{{Name: results.OpSend, Count: 3220, Rate: 1610, Sends: 120}}},
+		},
+	}
 	var u results.StepUse
-	(&Search{job: &runner.Job{Plan: &workloads.Plan{}}, record: &results.Capacity{Phase: "rush"}}).addMessageUsage(run, new(stepMonitor), &u)
+	(&Search{job: &runner.Job{Plan: &workloads.Plan{}}, record: &results.Capacity{Phase: "rush"}}).addMessageUsage(run,
+		new(stepMonitor), &u)
 	if u.SendsSec != 60 {
 		t.Errorf("120 sends in two seconds: %+v", u)
 	}
@@ -177,7 +185,8 @@ func TestKeysOfAStep(t *testing.T) {
 	plan := &workloads.Plan{Producers: []workloads.Producer{{Batch: 1, Keys: workloads.Keys{Kind: workloads.KeyUniform}}}}
 	for driver, want := range map[string]float64{"wire": 1, "client-go": 2} {
 		var u results.StepUse
-		(&Search{job: &runner.Job{Plan: plan}, record: &results.Capacity{}}).addMessageUsage(&results.Run{Driver: driver}, new(stepMonitor), &u)
+		(&Search{job: &runner.Job{Plan: plan}, record: &results.Capacity{}}).addMessageUsage(&results.Run{Driver: driver},
+			new(stepMonitor), &u)
 		if u.KeysPerRecord != want {
 			t.Errorf("%s: %v keys for a message, want %v", driver, u.KeysPerRecord, want)
 		}

@@ -111,7 +111,8 @@ func (s *Search) resume(saved *results.Capacity) error {
 	}
 	why := runner.SeriesDiff(asRun(own), asRun(saved))
 	if why.IsZero() && !slices.Equal(own.Thresholds, saved.Thresholds) {
-		why = i18n.Sprintf("its thresholds (%s, requested %s)", strings.Join(saved.Thresholds, ", "), strings.Join(own.Thresholds, ", "))
+		why = i18n.Sprintf("its thresholds (%s, requested %s)", strings.Join(saved.Thresholds, ", "),
+			strings.Join(own.Thresholds, ", "))
 	}
 	if !why.IsZero() {
 		return i18n.Errorf("%s holds another search: it differs in %s; choose another directory with --out", s.dir, why)
@@ -192,7 +193,8 @@ func (s *Search) runSteps(ctx context.Context) error {
 // runStep runs and evaluates one step. It returns nil if the run was interrupted.
 func (s *Search) runStep(ctx context.Context, step Step) (*results.CapacityStep, error) {
 	s.observer.StepStarting(len(s.record.Steps)+1, s.record.Phase, step)
-	rec, monitor, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverrides(s.stepThresholds()), s.intervalOverride(step))
+	rec, monitor, err := s.runWorkload(ctx, s.stepOverrides(step), s.thresholdOverrides(s.stepThresholds()),
+		s.intervalOverride(step))
 	if err != nil || rec == nil {
 		return nil, err
 	}
@@ -227,9 +229,14 @@ func (s *Search) runWorkload(ctx context.Context, sets ...[]string) (*results.Re
 	}
 	s.record.SendsOnly = s.record.SendsOnly || rec.Run.Verdict.SendsOnly
 
-	if (ctx.Err() != nil || job.Options.Fleet.Err() != nil) && rec.Run.Verdict.Status == results.Incomplete { // says nothing about the rate
+	// says nothing about the rate
+	if (ctx.Err() != nil || job.Options.Fleet.Err() != nil) && rec.Run.Verdict.Status == results.Incomplete {
 		cause := rec.Run.Verdict.Cause()
-		s.record.Interrupted = append(s.record.Interrupted, results.InterruptedRun{Dir: runDirName(rec), Reason: cause.Text, ReasonCode: &cause})
+		s.record.Interrupted = append(s.record.Interrupted, results.InterruptedRun{
+			Dir:        runDirName(rec),
+			Reason:     cause.Text,
+			ReasonCode: &cause,
+		})
 		if ctx.Err() == nil {
 			return nil, nil, cause.Err()
 		}

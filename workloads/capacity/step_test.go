@@ -16,16 +16,22 @@ func TestLagBounded(t *testing.T) {
 	t.Parallel()
 	rec := &results.Record{}
 	for i := range int64(20) {
-		p := results.Point{Phase: "rush", EndMillis: 100 * i, SpanMillis: 100, Backlog: 20 * i, Ops: map[string]results.OpPoint{results.OpSend: {Count: 200}}}
+		p := results.Point{
+			Phase: "rush", EndMillis: 100 * i, SpanMillis: 100, Backlog: 20 * i, Ops: map[string]results.OpPoint{
+				results.OpSend: {Count: 200},
+			},
+		}
 		calm := p
 		calm.Phase = "calm"
 		calm.Backlog = 500
 		rec.Points = append(rec.Points, p, calm)
 	}
 	for phase, want := range map[string]results.Threshold{
-		"rush": {Actual: "+200 messages per second (+10.00% of arrivals)"}, "calm": {Actual: "+0 messages per second (+0.00% of arrivals)", Passed: true},
+		"rush": {Actual: "+200 messages per second (+10.00% of arrivals)"},
+		"calm": {Actual: "+0 messages per second (+0.00% of arrivals)", Passed: true},
 	} {
-		got, short := (&Search{record: &results.Capacity{}}).evaluateLag(rec, threshold{lag: true, Threshold: workloads.Threshold{Phase: phase}})
+		got, short := (&Search{record: &results.Capacity{}}).evaluateLag(rec,
+			threshold{lag: true, Threshold: workloads.Threshold{Phase: phase}})
 		if got.Actual != want.Actual || got.Passed != want.Passed || short.Text != "" {
 			t.Errorf("%s: %+v, %s; want %+v", phase, got, short, want)
 		}
@@ -186,7 +192,8 @@ phases: {warm-up: {messages: 100, arrivals: 100/s}, fill: {messages: 50, arrival
 	if err != nil {
 		t.Fatal(err)
 	}
-	if warmUp, rush := step.Phases[0], step.Phases[2]; warmUp.Duration != time.Second || rush.Duration != 30*time.Second || rush.Messages != 12000 {
+	if warmUp, rush := step.Phases[0], step.Phases[2]; warmUp.Duration != time.Second || rush.Duration != 30*time.Second ||
+		rush.Messages != 12000 {
 		t.Errorf("warm-up of %s, then %d messages in %s", warmUp.Duration, rush.Messages, rush.Duration)
 	}
 }

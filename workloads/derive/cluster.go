@@ -169,7 +169,8 @@ func (c *cluster) pull(ctx context.Context, q *queue, offset int64, n int, f fun
 		ExpressionType: protocol.ExpressionTag,
 	}))
 	if r, ok := errors.AsType[*protocol.ResponseError](err); ok &&
-		slices.Contains([]protocol.ResponseCode{protocol.RespPullNotFound, protocol.RespPullRetryImmediately, protocol.RespPullOffsetMoved}, r.Code) {
+		slices.Contains([]protocol.ResponseCode{protocol.RespPullNotFound, protocol.RespPullRetryImmediately,
+			protocol.RespPullOffsetMoved}, r.Code) {
 		return nil // the messages have expired meanwhile
 	} else if err != nil {
 		return err

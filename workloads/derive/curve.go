@@ -18,7 +18,8 @@ type steps struct {
 func (s steps) at(i int) time.Time { return s.start.Add(time.Duration(i) * s.length) }
 
 var stepLengths = []time.Duration{
-	time.Second, 5 * time.Second, 15 * time.Second, 30 * time.Second, time.Minute, 5 * time.Minute, 15 * time.Minute, time.Hour, 6 * time.Hour,
+	time.Second, 5 * time.Second, 15 * time.Second, 30 * time.Second, time.Minute, 5 * time.Minute, 15 * time.Minute,
+	time.Hour, 6 * time.Hour,
 }
 
 // chooseSteps returns the shortest steps for which one search in each queue stays within maxSearches.

@@ -94,10 +94,12 @@ func Workload(ctx context.Context, cfg Config) (*Result, error) {
 		r.Messages = r.Messages + t.messages()
 		r.Sampled = r.Sampled + len(t.sample.sizes)
 		if t.unreadable > 0 {
-			r.Notes = append(r.Notes, i18n.Sprintf("Topic %s has %d queues that cannot be read, whose messages are left out.", t.name, t.unreadable))
+			r.Notes = append(r.Notes,
+				i18n.Sprintf("Topic %s has %d queues that cannot be read, whose messages are left out.", t.name, t.unreadable))
 		}
 		if first := t.expiredBefore(); !first.IsZero() {
-			r.Notes = append(r.Notes, i18n.Sprintf("Topic %s may have had more messages before %s, which have expired.", t.name, formatTime(first)))
+			r.Notes = append(r.Notes,
+				i18n.Sprintf("Topic %s may have had more messages before %s, which have expired.", t.name, formatTime(first)))
 		}
 	}
 	if err := c.readGroups(ctx, topics); errors.Is(err, ctx.Err()) && err != nil {
@@ -201,7 +203,8 @@ func ParseRange(text string, now time.Time) (from, to time.Time, err error) {
 	from, validFrom := parse(first)
 	to, validTo := parse(second)
 	if !validFrom || !validTo {
-		return from, to, i18n.Errorf("want two times with a comma, such as \"2026-11-11 20:00,2026-11-11 21:00\" or -2h,now, not %q", text)
+		return from, to, i18n.Errorf("want two times with a comma, such as \"2026-11-11 20:00,2026-11-11 21:00\" or -2h,now, not %q",
+			text)
 	}
 	return from, to, nil
 }

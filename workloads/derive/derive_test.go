@@ -148,7 +148,9 @@ func (b *fakeBroker) derive(t *testing.T, change func(*Config)) (r *Result, plan
 }
 
 func smallTopic() *fakeBroker {
-	return &fakeBroker{queues: 4, maxOffset: 500, storedAt: func(offset int64) time.Duration { return time.Duration(offset) * 20 * time.Millisecond }}
+	return &fakeBroker{queues: 4, maxOffset: 500, storedAt: func(offset int64) time.Duration {
+		return time.Duration(offset) * 20 * time.Millisecond
+	}}
 }
 
 func setProperties(m *protocol.Message, pairs ...string) {
@@ -175,13 +177,15 @@ func TestBillionMessages(t *testing.T) {
 	}
 	b.fill = func(m *protocol.Message, s *random.Stream) {
 		m.Body = []byte(strings.Repeat("hush", 25+int(s.Uint64N(101))))
-		setProperties(m, "KEYS", fmt.Sprint("hush-", keys.Sample(s)), "TAGS", []string{"paid", "new", "new", "new"}[s.Uint64N(4)], "card", "hush")
+		setProperties(m, "KEYS", fmt.Sprint("hush-", keys.Sample(s)), "TAGS",
+			[]string{"paid", "new", "new", "new"}[s.Uint64N(4)], "card", "hush")
 	}
 	r, plan, took, err := b.derive(t, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := b.requests.Load(); n != r.Requests || took > 30*time.Second || float64(n) > took.Seconds()*RequestsPerSecond || r.Sampled > MaxSampleMessages*1.01 {
+	if n := b.requests.Load(); n != r.Requests || took > 30*time.Second || float64(n) > took.Seconds()*RequestsPerSecond ||
+		r.Sampled > MaxSampleMessages*1.01 {
 		t.Errorf("%d requests (it counted %d) in %s, for a sample of %d", n, r.Requests, took, r.Sampled)
 	}
 	if strings.Contains(r.Text, "hush") || r.Files != nil || r.Messages != 8*3*calm {
@@ -196,7 +200,8 @@ func TestBillionMessages(t *testing.T) {
 	wantNear(t, "the share of "+p.Tags[1].Name, p.Tags[1].Weight, 0.25, 0.03)
 	wantNear(t, "the exponent of the keys", p.Keys.S, 1.1, 0.05)
 	wantNear(t, "the number of keys", float64(p.Keys.Count), 10_000, 0.25)
-	if p.Ordered || len(p.Properties) != 1 || plan.Topics[0].Queues != 8 || !strings.Contains(r.Text, "Consumer groups may be missing") {
+	if p.Ordered || len(p.Properties) != 1 || plan.Topics[0].Queues != 8 ||
+		!strings.Contains(r.Text, "Consumer groups may be missing") {
 		t.Errorf("the workload is:\n%s", r.Text)
 	}
 }
@@ -208,8 +213,12 @@ func TestKindsOfMessages(t *testing.T) {
 		"ordered: true": func(m *protocol.Message, s *random.Stream) {
 			setProperties(m, "KEYS", fmt.Sprint(m.QueueID, "-", s.Uint64N(50)))
 		},
-		"keys: {kind: uniform, count: 50}": func(m *protocol.Message, s *random.Stream) { setProperties(m, "KEYS", fmt.Sprint(s.Uint64N(50))) },
-		"keys: sequential":                 func(m *protocol.Message, s *random.Stream) { setProperties(m, "KEYS", fmt.Sprint(s.Uint64())) },
+		"keys: {kind: uniform, count: 50}": func(m *protocol.Message, s *random.Stream) {
+			setProperties(m, "KEYS", fmt.Sprint(s.Uint64N(50)))
+		},
+		"keys: sequential": func(m *protocol.Message, s *random.Stream) {
+			setProperties(m, "KEYS", fmt.Sprint(s.Uint64()))
+		},
 		"delay: {after: 2s, share: 100%}": func(m *protocol.Message, _ *random.Stream) {
 			m.BornTimestamp -= 2_900
 			setProperties(m, "TIMER_DELIVER_MS", fmt.Sprint(m.BornTimestamp+2001))
@@ -268,12 +277,14 @@ func TestGroupsAndMessages(t *testing.T) {
 		for _, c := range plan.Consumers {
 			got = append(got, fmt.Sprintln(c.Name, c.Members, c.Mode, c.Broadcast, c.Tags+c.SQL))
 		}
-		want := "cache 2 push true *\nbilling-v2 3 pop false paid\nmy-null 1 push false *\noffline 1 push false *\norders-2 1 pull false " + cmp.Or(sql, "*") + "\n"
+		want := "cache 2 push true *\nbilling-v2 3 pop false paid\nmy-null 1 push false *\noffline 1 push false *\n" +
+			"orders-2 1 pull false " + cmp.Or(sql, "*") + "\n"
 		if strings.Join(got, "") != want {
 			t.Errorf("got the groups\n%swant\n%s", strings.Join(got, ""), want)
 		}
 		if records := plan.Producers[0].Content.Records; sql != "" &&
-			(len(records) != 2000 || string(records[0].Body) != `{"a": "<b>"}` || string(records[4].Body) != "\xff\x00" || len(records[0].Properties) != 1) {
+			(len(records) != 2000 || string(records[0].Body) != `{"a": "<b>"}` || string(records[4].Body) != "\xff\x00" ||
+				len(records[0].Properties) != 1) {
 			t.Errorf("%d messages, which begin with %q", len(records), records[:5])
 		}
 	}
@@ -301,7 +312,8 @@ func TestRangesWithoutMessages(t *testing.T) {
 			t.Errorf("got %v, want %s", err, c.want)
 		}
 	}
-	if r, _, _, err := expired.derive(t, nil); err != nil || r.Messages != 1000 || !strings.Contains(r.Notes[0].Text, "which have expired") {
+	if r, _, _, err := expired.derive(t, nil); err != nil || r.Messages != 1000 ||
+		!strings.Contains(r.Notes[0].Text, "which have expired") {
 		t.Errorf("a range that has expired in part gives %+v, %v", r, err)
 	}
 }

@@ -22,7 +22,8 @@ type group struct {
 }
 
 // readGroups finds the groups that have offsets in the topics or subscribe to them. The offsets of a broadcast group are not at
-// the brokers, so every group of a broker is asked for its subscriptions. Members connect to all brokers of a topic, so one suffices.
+// the brokers, so every group of a broker is asked for its subscriptions. Members connect to all brokers of a topic, so
+// one suffices.
 func (c *cluster) readGroups(ctx context.Context, topics []*topic) error {
 	asked := map[string]map[string]group{} // by the broker's address, then by name
 	for _, t := range topics {

@@ -152,7 +152,8 @@ func (s *sample) add(m *protocol.Message, q *queue) {
 // isSystemProperty also knows the properties that proxies and newer brokers add.
 func isSystemProperty(name string) bool {
 	return workloads.IsSystemProperty(name) || strings.HasPrefix(name, "__") || strings.HasPrefix(name, "TIMER_") ||
-		slices.Contains([]string{driver.CheckProperty, protocol.PropPreparedQueueOffset, protocol.PropBornTimestamp, protocol.PropTraceContext}, name)
+		slices.Contains([]string{driver.CheckProperty, protocol.PropPreparedQueueOffset, protocol.PropBornTimestamp,
+			protocol.PropTraceContext}, name)
 }
 
 // decompress returns the plain body, which is valid until the next call.
@@ -165,7 +166,9 @@ func (s *sample) decompress(m *protocol.Message) []byte {
 	c.smallest = min(cmp.Or(c.smallest, len(s.buffer)), len(s.buffer))
 	c.plain = c.plain + len(s.buffer)
 	c.compressed = c.compressed + len(m.Body)
-	algorithms := map[int32]workloads.Compression{protocol.SysFlagCompressionLZ4: workloads.LZ4, protocol.SysFlagCompressionZSTD: workloads.Zstd}
+	algorithms := map[int32]workloads.Compression{
+		protocol.SysFlagCompressionLZ4: workloads.LZ4, protocol.SysFlagCompressionZSTD: workloads.Zstd,
+	}
 	c.algorithm = cmp.Or(algorithms[m.SysFlag&protocol.SysFlagCompressionMask], workloads.Zlib)
 	return s.buffer
 }
@@ -197,7 +200,8 @@ func timerDelay(m *protocol.Message, system map[string]string) time.Duration {
 		return n
 	}
 	due := cmp.Or(number(protocol.PropTimerDeliverMs), number(protocol.PropTimerOutMs), m.StoreTimestamp)
-	return time.Duration(cmp.Or(1000*number(protocol.PropTimerDelaySec), number(protocol.PropTimerDelayMs), due-m.BornTimestamp)) * time.Millisecond
+	return time.Duration(cmp.Or(1000*number(protocol.PropTimerDelaySec), number(protocol.PropTimerDelayMs),
+		due-m.BornTimestamp)) * time.Millisecond
 }
 
 // share returns n as a share of the sampled messages.

@@ -103,7 +103,8 @@ func (w *writer) rename(original string) string {
 	return name
 }
 
-// quote returns a text from the cluster as a string of YAML in which the workload finds no variable. The language has no escape for one.
+// quote returns a text from the cluster as a string of YAML in which the workload finds no variable. The language has
+// no escape for one.
 func quote(text string) string { return strconv.Quote(strings.ReplaceAll(text, "${", "$ {")) }
 
 // oneLine makes a text from the cluster safe for a comment.
@@ -126,7 +127,8 @@ func (w *writer) write(topics []*topic, s steps) {
 		one.producer = w.name("to-" + one.topicName)
 		all = append(all, one)
 		queues, brokers := t.queuesPerBroker()
-		w.writef("  %s: {queues: %d}   # on each broker; the source has %d queues on %d\n", one.topicName, queues, len(t.queues), brokers)
+		w.writef("  %s: {queues: %d}   # on each broker; the source has %d queues on %d\n", one.topicName, queues,
+			len(t.queues), brokers)
 	}
 	w.writef("\nproducers:\n")
 	for _, t := range all {
@@ -141,8 +143,9 @@ func (w *writer) write(topics []*topic, s steps) {
 		}
 	}
 	w.writePhases(all, s)
-	w.note(i18n.Sprintf("Brokers do not show the number of producers, their batches, the processing times and threads of consumers, " +
-		"or whether a member consumes in order. The workload has defaults for them."))
+	w.note(i18n.Sprintf(
+		"Brokers do not show the number of producers, their batches, the processing times and threads of consumers, " +
+			"or whether a member consumes in order. The workload has defaults for them."))
 	body := w.text.String()
 	w.text.Reset()
 	w.writeHeader(all)
@@ -164,9 +167,11 @@ func (w *writer) writeHeader(topics []*written) {
 	for _, t := range topics {
 		names = append(names, t.topicName)
 	}
-	w.writef("# The traffic of %s from %s to %s,\n# as `rmqbench init --from-topic` found it: %d messages, of which it sampled %d.\n",
+	w.writef("# The traffic of %s from %s to %s,\n# as `rmqbench init --from-topic` found it: %d messages, of which it "+
+		"sampled %d.\n",
 		strings.Join(names, ", "), formatTime(r.From), formatTime(r.To), r.Messages, r.Sampled)
-	w.writef("#\n# --set intensity=3 sends at three times the rate, and --set scale=0.1 plays the curve in a tenth of the time.\n#\n")
+	w.writef("#\n# --set intensity=3 sends at three times the rate, and --set scale=0.1 plays the curve in a tenth of " +
+		"the time.\n#\n")
 	for _, note := range r.Notes {
 		w.wrap("# - ", "#   ", strings.Fields(oneLine(note.Text)))
 	}
@@ -186,7 +191,8 @@ func (w *writer) writeProducer(t *written) {
 		w.writeProperties(s)
 	}
 	if c := s.compression; c.plain > 0 {
-		w.writef("    compression: %s\n    compressFrom: %dB\n", c.algorithm, min(max(c.smallest, workloads.MinSize), workloads.CompressFrom))
+		w.writef("    compression: %s\n    compressFrom: %dB\n", c.algorithm,
+			min(max(c.smallest, workloads.MinSize), workloads.CompressFrom))
 	}
 	w.writeKind(t, hasKeys)
 }
@@ -265,7 +271,8 @@ func (w *writer) writeSizes(s *sample) {
 		w.writeList("      values: ", "[]", values)
 	}
 	if c := s.compression; c.plain > 0 {
-		if ratio := max(0.05, float64(c.compressed)/float64(c.plain)); ratio < 1 && ratio*float64(s.bytes/len(s.sizes)) > 2*workloads.IdentitySize {
+		if ratio := max(0.05, float64(c.compressed)/float64(c.plain)); ratio < 1 &&
+			ratio*float64(s.bytes/len(s.sizes)) > 2*workloads.IdentitySize {
 			w.writef("    content: {kind: compressible, ratio: %s}\n", percent(ratio))
 		}
 	}
@@ -373,16 +380,19 @@ func (w *writer) writeKind(t *written, hasKeys bool) {
 		delay := "after: " + median.String()
 		if 2*s.timers < len(s.delays) { // clusters before 5.0 have only levels
 			levels := payload.DelayLevels("")
-			level := slices.Index(levels, slices.MinFunc(levels[1:], func(a, b time.Duration) int { return cmp.Compare((a - median).Abs(), (b - median).Abs()) }))
+			level := slices.Index(levels,
+				slices.MinFunc(levels[1:], func(a, b time.Duration) int { return cmp.Compare((a - median).Abs(), (b - median).Abs()) }))
 			delay = fmt.Sprint("level: ", level)
 			median = levels[level]
 		}
-		w.writef("    delay: {%s, share: %s}   # the median, %s; the curve shows when these were due\n", delay, percent(s.share(len(s.delays))), median)
+		w.writef("    delay: {%s, share: %s}   # the median, %s; the curve shows when these were due\n", delay,
+			percent(s.share(len(s.delays))), median)
 		w.longestDelay = max(w.longestDelay, median)
 		missed = missed - len(s.delays)
 	}
 	if s.share(missed) >= 0.01 {
-		w.note(i18n.Sprintf("In topic %s, %s of the messages are of another kind than the workload sends.", t.name, percent(s.share(missed))))
+		w.note(i18n.Sprintf("In topic %s, %s of the messages are of another kind than the workload sends.", t.name,
+			percent(s.share(missed))))
 	}
 }
 
@@ -406,7 +416,8 @@ func (w *writer) writeConsumer(t *written, g *group) {
 		w.note(i18n.Sprintf("Group %s has no member now, so its members, mode and filter are not known.", g.name))
 	}
 	w.consumers++
-	w.writef("  %s:\n    topic: %s\n    members: %d\n", w.rename(g.name), t.topicName, min(max(1, len(g.online.ConnectionSet)), maxMembers))
+	w.writef("  %s:\n    topic: %s\n    members: %d\n", w.rename(g.name), t.topicName,
+		min(max(1, len(g.online.ConnectionSet)), maxMembers))
 	if mode := g.mode(); mode != workloads.Push && !t.hasPriorities {
 		w.writef("    mode: %s\n", mode)
 		if mode == workloads.Pop {
@@ -432,7 +443,8 @@ func (w *writer) writeConsumer(t *written, g *group) {
 }
 
 func (w *writer) writePhases(topics []*written, s steps) {
-	w.writef("\nphases:\n  replay:\n    duration: %s\n    arrivals:   # the mean rate of each %s; `process: poisson` would add random bursts\n",
+	w.writef("\nphases:\n  replay:\n    duration: %s\n    arrivals:   # the mean rate of each %s; `process: poisson` "+
+		"would add random bursts\n",
 		time.Duration(s.count)*s.length, s.length)
 	for _, t := range topics {
 		var rates []string

@@ -28,7 +28,9 @@ var experiments = []struct {
 	{i18n.Sprintf("broadcast"), []workloads.Feature{workloads.Broadcasts}, (*trial).broadcast},
 	{i18n.Sprintf("server-side filter"), []workloads.Feature{workloads.SQLFilters, workloads.TagFilters}, (*trial).filter},
 	{i18n.Sprintf("redelivery"), []workloads.Feature{workloads.Redelivery}, (*trial).redelivery},
-	{i18n.Sprintf("rewind by offset"), []workloads.Feature{workloads.Rewinds}, func(t *trial) i18n.Message { return t.rewind(false) }},
+	{i18n.Sprintf("rewind by offset"), []workloads.Feature{workloads.Rewinds}, func(t *trial) i18n.Message {
+		return t.rewind(false)
+	}},
 	{i18n.Sprintf("rewind by time"), []workloads.Feature{workloads.Rewinds}, func(t *trial) i18n.Message { return t.rewind(true) }},
 	{i18n.Sprintf("priority"), []workloads.Feature{workloads.Priorities}, (*trial).priority},
 	{i18n.Sprintf("message trace"), nil, (*trial).trace},

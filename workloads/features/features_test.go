@@ -35,7 +35,9 @@ type stored struct {
 
 func newFake(defect string) (*fake, *Target) {
 	f := &fake{defect: defect, topics: map[string][]stored{}, groups: map[string]int{}}
-	return f, &Target{Driver: f, Tracer: f, Admin: f, Prefix: "test", Kill: f.kill, Elects: true, Brokers: map[string]string{"a": "", "b": ""}}
+	return f, &Target{
+		Driver: f, Tracer: f, Admin: f, Prefix: "test", Kill: f.kill, Elects: true, Brokers: map[string]string{"a": "", "b": ""},
+	}
 }
 
 func (f *fake) locked(do func()) {
@@ -250,7 +252,8 @@ func TestEachDefectFailsItsExperiment(t *testing.T) {
 	} {
 		f, target := newFake(c.defect)
 		got, err := run(t, target)
-		if e := got[c.feature]; err != nil || len(got) != 1 || e.Outcome != results.Fails || !strings.Contains(e.Evidence.Text, c.evidence) {
+		if e := got[c.feature]; err != nil || len(got) != 1 || e.Outcome != results.Fails ||
+			!strings.Contains(e.Evidence.Text, c.evidence) {
 			t.Errorf("%s: got %v, %v; want only %s to fail with %q", c.defect, got, err, c.feature, c.evidence)
 		}
 		if f.clients != 0 || f.down {
@@ -287,7 +290,8 @@ func TestDeclarations(t *testing.T) {
 	got, err := run(t, target)
 	batch := got["batch send"]
 	redelivery := got["redelivery"]
-	if err != nil || len(got) != 2 || batch.Outcome != results.NotOffered || batch.Untestable || batch.Evidence.Text != "one by one" ||
+	if err != nil || len(got) != 2 || batch.Outcome != results.NotOffered || batch.Untestable ||
+		batch.Evidence.Text != "one by one" ||
 		!strings.Contains(redelivery.Evidence.Text, "in the client") {
 		t.Errorf("got %v, %v", got, err)
 	}

@@ -49,7 +49,11 @@ type Deployment struct {
 
 // New returns a Deployment of which nothing has been created.
 func New(o Options) *Deployment {
-	d := &Deployment{o: o, name: "rmqbench-" + strings.ToLower(rand.Text()[:8]), env: map[string]string{runner.TokenEnv: rand.Text()}}
+	d := &Deployment{
+		o:    o,
+		name: "rmqbench-" + strings.ToLower(rand.Text()[:8]),
+		env:  map[string]string{runner.TokenEnv: rand.Text()},
+	}
 	maps.Copy(d.env, o.Secrets)
 	return d
 }

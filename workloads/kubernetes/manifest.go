@@ -121,7 +121,9 @@ func (d *Deployment) metadata(name string, c component) object {
 }
 
 func (d *Deployment) secret() object {
-	return object{"apiVersion": "v1", "kind": "Secret", "metadata": d.metadata(d.name, coordinator), "immutable": true, "stringData": d.env}
+	return object{
+		"apiVersion": "v1", "kind": "Secret", "metadata": d.metadata(d.name, coordinator), "immutable": true, "stringData": d.env,
+	}
 }
 
 // coordinatorJob returns the owner of all other objects. Its deadline ends it if this process dies while the pod
@@ -141,7 +143,8 @@ func (d *Deployment) generatorJob(ctx context.Context, coordinatorIP string) (ob
 // job returns an Indexed Job whose pods all run at once. A pod that fails is not replaced, and the others go on.
 func (d *Deployment) job(ctx context.Context, c component, pods int, spec object, args ...string) (object, error) {
 	pod, err := d.pod(ctx, c, args)
-	maps.Copy(spec, object{"completionMode": "Indexed", "completions": pods, "parallelism": pods, "backoffLimitPerIndex": 0, "template": pod})
+	maps.Copy(spec,
+		object{"completionMode": "Indexed", "completions": pods, "parallelism": pods, "backoffLimitPerIndex": 0, "template": pod})
 	return object{"apiVersion": "batch/v1", "kind": "Job", "metadata": d.metadata(d.jobName(c), c), "spec": spec}, err
 }
 

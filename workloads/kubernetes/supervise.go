@@ -127,8 +127,9 @@ func (d *Deployment) diagnosePod(pod kubectl.Pod) problem {
 			return problem{}
 		case waiting == nil || waiting.Reason == "ContainerCreating" || waiting.Reason == "PodInitializing":
 		case strings.Contains(waiting.Reason, "Image"): // ErrImagePull, ImagePullBackOff, InvalidImageName, ...
-			return problem{retried, i18n.Errorf("pod %s cannot pull its image; check --image, or add imagePullSecrets with --pod-patch: %s",
-				name, cmp.Or(waiting.Message, waiting.Reason))}
+			return problem{retried,
+				i18n.Errorf("pod %s cannot pull its image; check --image, or add imagePullSecrets with --pod-patch: %s",
+					name, cmp.Or(waiting.Message, waiting.Reason))}
 		default:
 			return problem{retried, i18n.Errorf("pod %s cannot start: %s", name, cmp.Or(waiting.Message, waiting.Reason))}
 		}

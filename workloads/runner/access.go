@@ -93,7 +93,8 @@ func adminAccess(p *profiles.Profile) (wire.Access, error) {
 // If the target is not an external RocketMQ cluster with known name servers, the argument unsuitable is returned as the
 // error.
 func connectAdmin(o Options, unsuitable error) (*Job, *wire.Admin, error) {
-	if p, err := profiles.Load(cmp.Or(o.Profile, profiles.DefaultName)); err == nil && (p.Kind != profiles.External || !p.System.HasNameServers()) {
+	if p, err := profiles.Load(cmp.Or(o.Profile, profiles.DefaultName)); err == nil &&
+		(p.Kind != profiles.External || !p.System.HasNameServers()) {
 		return nil, nil, unsuitable
 	}
 	o.Workload, o.Driver = workloads.LibraryPrefix+"smoke", wire.Name // required by Prepare, but never run
@@ -144,15 +145,18 @@ func explainAuthError(err error, p *profiles.Profile) error {
 		help = i18n.Sprintf("the target has access control: add --set accessKey=NAME, and put the secret key of that user into %s",
 			SecretKeyEnv)
 	case errors.Is(err, driver.ErrUnauthenticated):
-		help = i18n.Sprintf("access control does not know the user: check accessKey, and the secret key in %s or the profile", SecretKeyEnv)
+		help = i18n.Sprintf("access control does not know the user: check accessKey, and the secret key in %s or the profile",
+			SecretKeyEnv)
 	case errors.Is(err, driver.ErrForbidden) && p.IsPeer():
-		help = i18n.Sprintf("access control denies the request: the user must be allowed to create, use and delete topics named rmqbench-…")
+		help = i18n.Sprintf(
+			"access control denies the request: the user must be allowed to create, use and delete topics named rmqbench-…")
 	case errors.Is(err, driver.ErrForbidden) && p.ClientOnly():
 		help = i18n.Sprintf(
 			"access control denies the request: producers need Pub on their topic, and consumers Sub on their topic and group")
 	case errors.Is(err, driver.ErrForbidden):
 		help = i18n.Sprintf(
-			"access control denies the request: docs/reference/security.md lists the permissions that rmqbench needs; an account that may " +
+			"access control denies the request: docs/reference/security.md lists the permissions that rmqbench needs; an " +
+				"account that may " +
 				"only publish and subscribe can use existing topics and groups in client-only mode, with --set provision=false")
 	case isCertificateRefused(err) && a.Cert != "":
 		help = i18n.Sprintf("the target does not accept the certificate in tlsCert: check its issuer and its validity")
@@ -174,5 +178,6 @@ func explainAuthError(err error, p *profiles.Profile) error {
 // certificate. Package tls has no exported type for the alerts that a peer sends.
 func isCertificateRefused(err error) bool {
 	alert, ok := errors.AsType[*net.OpError](err)
-	return errors.Is(err, wire.ErrClientCertificate) || (ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate"))
+	return errors.Is(err, wire.ErrClientCertificate) ||
+		(ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate"))
 }

@@ -21,7 +21,8 @@ import (
 // prepareSmoke prepares a run of smoke.yaml with a secret key.
 func prepareSmoke(secret, profile, driver string, set ...string) (*Job, error) {
 	return Prepare(Options{
-		Workload: "smoke.yaml", Profile: profile, Driver: driver, Set: set, Credentials: Credentials{SecretKey: secret}, NodeSchema: cli.Schema{},
+		Workload: "smoke.yaml", Profile: profile, Driver: driver, Set: set, Credentials: Credentials{SecretKey: secret},
+		NodeSchema: cli.Schema{},
 	})
 }
 
@@ -40,13 +41,15 @@ func TestAccess(t *testing.T) {
 		{"hush", "external", "wire", []string{at}, "", false, false}, // a secret key without a user is ignored
 		{"hush", "external", "client-go", []string{at, user}, "", true, false},
 		{"", "external", "wire", []string{at, user, "secretKey=hush", "tls=true"}, "", true, true},
-		{"", "external", "wire", []string{at, user}, "the secret key of bench is missing: put it into the environment variable RMQBENCH_SECRET_KEY", false, false},
+		{"", "external", "wire", []string{at, user},
+			"the secret key of bench is missing: put it into the environment variable RMQBENCH_SECRET_KEY", false, false},
 		{"", "external", "wire", []string{at, "secretKey=hush"}, "add --set accessKey=NAME", false, false},
 		{"hush", "java-single", "wire", []string{guarded}, "add --set accessKey=NAME", false, false},
 		{"hush", "java-single", "wire", []string{guarded, user}, "", true, false},
 		{"", "external", "wire", []string{at, noCA}, "add --set tls=true", false, false},
 		{"", "external", "wire", []string{at, noCA, "tls=true"}, "contains no PEM certificate", false, false},
-		{"", "external", "client-go", []string{at, noCA, "tls=true"}, "the driver client-go does not verify certificates", false, false},
+		{"", "external", "client-go", []string{at, noCA, "tls=true"}, "the driver client-go does not verify certificates",
+			false, false},
 	}
 	for _, tt := range tests {
 		j, err := prepareSmoke(tt.secret, tt.profile, tt.driver, tt.set...)
@@ -117,7 +120,8 @@ func TestExplainAuthError(t *testing.T) {
 		{remoting.ErrClosed, encrypted, "connection closed"},
 		{errors.New("x"), plain, "x"},
 	} {
-		if got := explainAuthError(tt.err, &profiles.Profile{Access: *tt.access}); !errors.Is(got, tt.err) || !strings.Contains(got.Error(), tt.want) {
+		if got := explainAuthError(tt.err, &profiles.Profile{Access: *tt.access}); !errors.Is(got, tt.err) ||
+			!strings.Contains(got.Error(), tt.want) {
 			t.Errorf("%v: %v", tt.err, got)
 		}
 	}

@@ -58,9 +58,11 @@ func checkCompatible(plan *workloads.Plan, p *profiles.Profile, driverName strin
 // on every target and at every scale.
 func warnNoEffect(plan *workloads.Plan, p *profiles.Profile, c driver.Capabilities) (warnings []i18n.Message) {
 	if plan.SetsQueues && c.SingleQueue && slices.ContainsFunc(plan.Topics, func(t workloads.Topic) bool { return t.Queues > 1 }) {
-		warnings = append(warnings, i18n.Coded("queues.single", "`queues` has no effect: a topic of %s has one queue", p.System.String()))
+		warnings = append(warnings,
+			i18n.Coded("queues.single", "`queues` has no effect: a topic of %s has one queue", p.System.String()))
 	} else if plan.SetsQueues && p.ClientOnly() {
-		warnings = append(warnings, i18n.Coded("queues.existing", "`queues` has no effect: client-only mode uses the queues that exist"))
+		warnings = append(warnings,
+			i18n.Coded("queues.existing", "`queues` has no effect: client-only mode uses the queues that exist"))
 	}
 	var measured time.Duration
 	for _, phase := range plan.Phases {
@@ -83,9 +85,11 @@ func checkPopLimits(plan *workloads.Plan, p *profiles.Profile, overGRPC bool) er
 	for _, c := range plan.Consumers {
 		switch {
 		case c.PullBatch > maxPopBatch && (overGRPC || c.Mode == workloads.Pop):
-			return i18n.Errorf("consumer group %s: POP and gRPC consumers get at most %d messages at once; lower `pullBatch`", c.Name, maxPopBatch)
+			return i18n.Errorf("consumer group %s: POP and gRPC consumers get at most %d messages at once; lower `pullBatch`",
+				c.Name, maxPopBatch)
 		case c.MaxReconsume != workloads.DefaultMaxReconsume && overGRPC && p.ClientOnly():
-			return i18n.Errorf("consumer group %s: over gRPC, an existing group has its own limit of retries; leave out `maxReconsume`", c.Name)
+			return i18n.Errorf("consumer group %s: over gRPC, an existing group has its own limit of retries; leave out `maxReconsume`",
+				c.Name)
 		}
 	}
 	return nil
@@ -128,7 +132,9 @@ func checkFaults(plan *workloads.Plan, p *profiles.Profile) error {
 // omitUnsupportedFaults removes the kinds of fault that this machine does not support from plan, and returns a warning for
 // each. It removes nothing if no fault would remain, because the run would be pointless. Power cuts of nodes that the run
 // starts are never removed, because the run would then suggest that the data survives them.
-func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupported func(feature string) i18n.Message) []i18n.Message {
+func omitUnsupportedFaults(
+	plan *workloads.Plan, p *profiles.Profile, unsupported func(feature string) i18n.Message,
+) []i18n.Message {
 	of := map[faults.Action]int{}
 	why := map[faults.Action]i18n.Message{}
 	all := plan.Faults()
@@ -148,7 +154,8 @@ func omitUnsupportedFaults(plan *workloads.Plan, p *profiles.Profile, unsupporte
 	for _, action := range slices.Sorted(maps.Keys(of)) {
 		plan.RemoveFaults(action)
 		warnings = append(warnings, i18n.Coded("fault.omitted",
-			"%d of %d faults were omitted, because %s is not possible here: %s", of[action], len(all), i18n.Term(string(action)), why[action]))
+			"%d of %d faults were omitted, because %s is not possible here: %s", of[action], len(all), i18n.Term(string(action)),
+			why[action]))
 	}
 	return warnings
 }

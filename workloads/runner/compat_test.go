@@ -59,7 +59,8 @@ func TestOmitUnsupportedFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	warnings := omitUnsupportedFaults(plan, target, noLinks)
-	if len(warnings) != 1 || warnings[0].Text != "2 of 7 faults were omitted, because partition is not possible here: each node needs a network of its own" {
+	if len(warnings) != 1 ||
+		warnings[0].Text != "2 of 7 faults were omitted, because partition is not possible here: each node needs a network of its own" {
 		t.Errorf("said %q", warnings)
 	}
 	for _, f := range plan.Faults() {

@@ -39,7 +39,8 @@ func (r *run) confirmSending(ctx context.Context, topics []string) error {
 	}
 
 	r.observer.calls.Flush() // the question must come after the notes so far
-	return r.Options.confirm(ctx, i18n.Sprintf("The run sends test messages to the existing topic %s.\n%s", results.ListNames(topics), receivers))
+	return r.Options.confirm(ctx,
+		i18n.Sprintf("The run sends test messages to the existing topic %s.\n%s", results.ListNames(topics), receivers))
 }
 
 // otherGroups returns the sorted names of the groups that will receive messages of the topics, except for the groups in
@@ -82,7 +83,8 @@ func (r *run) announceOwnTopics(ctx context.Context, admin driver.Admin) {
 				"to use existing topics and groups, add --set provision=false", r.existingName(t), name))
 		}
 	}
-	r.observer.Note(i18n.Sprintf("The run creates its own topics and groups, and deletes them at the end: %s", results.ListNames(names)))
+	r.observer.Note(i18n.Sprintf("The run creates its own topics and groups, and deletes them at the end: %s",
+		results.ListNames(names)))
 }
 
 // hasTopic reports whether the target is known to have a topic.

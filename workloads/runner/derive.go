@@ -12,7 +12,8 @@ import (
 // describe. Derive does not modify the cluster. It fills in the connection settings of cfg, and prefixes the topics with the
 // profile's namespace. Errors in the input wrap ErrUsage.
 func Derive(ctx context.Context, o Options, cfg derive.Config) (*derive.Result, error) {
-	j, admin, err := connectAdmin(o, usagef("--from-topic needs the name servers of a running RocketMQ cluster: add --namesrv HOST:PORT"))
+	j, admin, err := connectAdmin(o,
+		usagef("--from-topic needs the name servers of a running RocketMQ cluster: add --namesrv HOST:PORT"))
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,9 @@ func TestValidateForPeers(t *testing.T) {
 		{"external", "kafka", "", "--profile kafka-external"},
 		{"go-single", "amqp", "", "--profile artemis-single"},
 	} {
-		_, _, err := Validate(Options{Workload: "quick", Profile: tt.profile, Driver: tt.driver, Set: strings.Fields(tt.set), NodeSchema: cli.Schema{}})
+		_, _, err := Validate(Options{
+			Workload: "quick", Profile: tt.profile, Driver: tt.driver, Set: strings.Fields(tt.set), NodeSchema: cli.Schema{},
+		})
 		if (err == nil) != (tt.want == "") || (err != nil && !(errors.Is(err, ErrUsage) && strings.Contains(err.Error(), tt.want))) {
 			t.Errorf("%+v: %v", tt, err)
 		}

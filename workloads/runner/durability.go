@@ -53,7 +53,11 @@ func (r *run) recordDurability() error {
 			promise = p
 		}
 	}
-	given := &results.Durability{Level: string(promise.Level), Settings: secret.ConcealSettings(promise.Settings), Note: promise.Note}
+	given := &results.Durability{
+		Level:    string(promise.Level),
+		Settings: secret.ConcealSettings(promise.Settings),
+		Note:     promise.Note,
+	}
 	r.result.Profile.Durability = given
 	if err := checkPromise(promise, want); err != nil {
 		return err
@@ -61,7 +65,8 @@ func (r *run) recordDurability() error {
 	switch {
 	case want == "" || want == promise.Level:
 	case promise.Level == "":
-		r.warn(i18n.Coded("durability.unknown", "it is not known whether the target gives durability=%s: %s", string(want), promise.Note))
+		r.warn(i18n.Coded("durability.unknown", "it is not known whether the target gives durability=%s: %s", string(want),
+			promise.Note))
 	default:
 		r.warn(i18n.Coded("durability.differs", "the target gives durability=%s (%s) instead of %s",
 			given.Level, given.SettingsText(), string(want)))
@@ -71,7 +76,8 @@ func (r *run) recordDurability() error {
 
 // checkPromise returns a usage error if a promise is known to be weaker than the requested durability.
 func checkPromise(promise target.Promise, want profiles.Durability) error {
-	weaker := promise.Level == target.Memory || want == target.Replicated || (want == target.Fsync && promise.Settings["flushDiskType"] == "ASYNC_FLUSH")
+	weaker := promise.Level == target.Memory || want == target.Replicated ||
+		(want == target.Fsync && promise.Settings["flushDiskType"] == "ASYNC_FLUSH")
 	if !weaker || want == "" || promise.Level == "" || promise.Level == want {
 		return nil
 	}

@@ -18,7 +18,9 @@ func TestDurabilityOfLibrary(t *testing.T) {
 			continue
 		}
 		for _, level := range []profiles.Durability{"memory", "fsync", "replicated"} {
-			started, opt, err := PrepareCluster(Options{Profile: p.Name, Set: []string{"durability=" + string(level)}, NodeSchema: cli.Schema{}})
+			started, opt, err := PrepareCluster(Options{
+				Profile: p.Name, Set: []string{"durability=" + string(level)}, NodeSchema: cli.Schema{},
+			})
 			if refused := level == "replicated" && p.Groups()["broker-a"] == 1; refused != errors.Is(err, ErrUsage) && !p.IsPeer() {
 				t.Errorf("%s on %s: %v", level, p.Name, err)
 			}
@@ -29,7 +31,8 @@ func TestDurabilityOfLibrary(t *testing.T) {
 				opt.Overrides["enableControllerMode"] = "true" // as the running broker reports
 			}
 			got := started.Promise(opt.Overrides)
-			if stronger := p.IsPeer() && got.Level != "memory" && level != "replicated"; (got.Level != level && !stronger) || len(got.Settings) == 0 {
+			if stronger := p.IsPeer() && got.Level != "memory" && level != "replicated"; (got.Level != level && !stronger) ||
+				len(got.Settings) == 0 {
 				t.Errorf("%s on %s gives %+v", level, p.Name, got)
 			}
 		}
@@ -59,7 +62,9 @@ func TestRecordDurability(t *testing.T) {
 			key, value, _ := strings.Cut(setting, "=")
 			master.Settings[key] = value
 		}
-		slave := results.Node{Role: profiles.RoleBroker, Settings: map[string]string{"flushDiskType": "ASYNC_FLUSH", "brokerRole": "SLAVE"}}
+		slave := results.Node{
+			Role: profiles.RoleBroker, Settings: map[string]string{"flushDiskType": "ASYNC_FLUSH", "brokerRole": "SLAVE"},
+		}
 		r := (&Job{Profile: &profiles.Profile{Kind: profiles.External, Durability: tt.want}}).newRun(nil, nil)
 		r.result = &results.Run{Nodes: []results.Node{slave, master}}
 		outcome := ""

@@ -181,7 +181,8 @@ func (f *Fleet) admit(h hello, conn *rpc.Conn) error {
 		return usagef("generator %d (%s) is rmqbench %s, but the coordinator is %s: use the same build for both",
 			h.Index, h.Host, describeBuild(h.Tool), describeBuild(own))
 	case h.Index < 0 || h.Index >= len(f.generators) || f.generators[h.Index].Conn != nil:
-		return i18n.Errorf("generator %d (%s) was not expected: each index from 0 to %d may connect once", h.Index, h.Host, len(f.generators)-1)
+		return i18n.Errorf("generator %d (%s) was not expected: each index from 0 to %d may connect once", h.Index, h.Host,
+			len(f.generators)-1)
 	}
 	f.generators[h.Index] = load.Generator{Conn: conn, Host: h.Host}
 	if f.Joined != nil {
@@ -199,7 +200,11 @@ func fleetTLS(token string) (*tls.Config, error) {
 	const name = "rmqbench"
 	seed := sha256.Sum256([]byte(token))
 	key := ed25519.NewKeyFromSeed(seed[:])
-	cert := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: []string{name}, NotAfter: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
+	cert := &x509.Certificate{
+		SerialNumber: big.NewInt(1),
+		DNSNames:     []string{name},
+		NotAfter:     time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC),
+	}
 	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key.Public(), key)
 	if err == nil {
 		cert, err = x509.ParseCertificate(der)

@@ -77,7 +77,8 @@ func TestLocalGeneratorThatExits(t *testing.T) {
 	t.Parallel()
 	fleet := NewFleet(2)
 	defer fleet.Close()
-	if err := fleet.StartLocal(t.Context(), []string{"sh", "-c", "exit 3"}); err == nil || !strings.Contains(err.Error(), "exit status 3") {
+	if err := fleet.StartLocal(t.Context(), []string{"sh", "-c", "exit 3"}); err == nil ||
+		!strings.Contains(err.Error(), "exit status 3") {
 		t.Errorf("got %v", err)
 	}
 }

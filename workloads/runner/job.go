@@ -214,7 +214,11 @@ func (o *Options) loadPlan() (*workloads.Plan, overrides, error) {
 	if err != nil {
 		return nil, sets, UsageError(err)
 	}
-	plan, err := workloads.Load(o.Workload, workloads.Options{Set: sets.workload, CheckSQL: checkSQL, Producers: workloads.ProducerDefaults(p.Producers)})
+	plan, err := workloads.Load(o.Workload, workloads.Options{
+		Set:       sets.workload,
+		CheckSQL:  checkSQL,
+		Producers: workloads.ProducerDefaults(p.Producers),
+	})
 	if err != nil {
 		return nil, sets, UsageError(err)
 	}
@@ -271,8 +275,9 @@ func PrepareCluster(o Options) (*profiles.Profile, profiles.Options, error) {
 	}
 	if len(sets.workload) > 0 {
 		path, _, _ := strings.Cut(sets.workload[0], "=")
-		return nil, none, usagef("--set %s: a cluster accepts only broker.KEY, proxy.KEY, replicas, maxProcs, java.heap, java.version, "+
-			"durability, accessKey and tls", path)
+		return nil, none,
+			usagef("--set %s: a cluster accepts only broker.KEY, proxy.KEY, replicas, maxProcs, java.heap, java.version, "+
+				"durability, accessKey and tls", path)
 	}
 	p, err := sets.loadProfile(o.Profile)
 	if err != nil {

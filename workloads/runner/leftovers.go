@@ -140,7 +140,8 @@ func Cleanup(ctx context.Context, o Options) (done []Leftover, err error) {
 	return done, err
 }
 
-var errNothingToClean = usagef("cleanup needs a running RocketMQ cluster and admin rights: add --namesrv HOST:PORT, and omit provision=false")
+var errNothingToClean = usagef(
+	"cleanup needs a running RocketMQ cluster and admin rights: add --namesrv HOST:PORT, and omit provision=false")
 
 func (j *Job) deleteLeftovers(ctx context.Context, inventory driver.Inventory) ([]Leftover, error) {
 	dead, err := j.findLeftovers(ctx, inventory)

@@ -17,7 +17,8 @@ func TestOwnNames(t *testing.T) {
 		topic: id, topic + "-17": id, "%DLQ%" + group: id, "%RETRY%" + group + "_" + topic: id, "%RETRY%" + group + "+" + topic: id,
 		load.OwnName("", strings.Repeat("long", 30), id): id, "rmqbench-" + id + "-3-group": id,
 
-		"rmqbench-orders": "", topic + "-copy": "", "my-" + topic: "", "%RETRY%billing_" + topic: "", load.OwnName("shop", "orders", id): "",
+		"rmqbench-orders": "", topic + "-copy": "", "my-" + topic: "", "%RETRY%billing_" + topic: "", load.OwnName("shop",
+			"orders", id): "",
 	} {
 		got := ""
 		if match := ownNames("").FindStringSubmatch(name); match != nil {

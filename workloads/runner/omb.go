@@ -16,7 +16,9 @@ func warnIgnored(p *profiles.Profile) []i18n.Message {
 	if len(p.Ignored) == 0 {
 		return nil
 	}
-	return []i18n.Message{i18n.Coded("profile.ignoredKeys", "these keys of %s have no effect: %s", p.File, strings.Join(p.Ignored, ", "))}
+	return []i18n.Message{
+		i18n.Coded("profile.ignoredKeys", "these keys of %s have no effect: %s", p.File, strings.Join(p.Ignored, ", ")),
+	}
 }
 
 // recordProducerDefaults adds the producer defaults of a driver file to the recorded settings.

@@ -214,5 +214,6 @@ func describePprof(dir string) i18n.Message {
 		return i18n.Sprintf("--pprof saved no profiles; they begin after the warm-up.")
 	}
 	example := max(0, slices.IndexFunc(names, func(name string) bool { return strings.HasPrefix(name, profiles.RoleBroker) }))
-	return i18n.Sprintf("CPU and heap profiles are in %s; open one with: go tool pprof -http=: %s", dir, filepath.Join(dir, names[example]))
+	return i18n.Sprintf("CPU and heap profiles are in %s; open one with: go tool pprof -http=: %s", dir,
+		filepath.Join(dir, names[example]))
 }

@@ -203,10 +203,12 @@ func (r *run) checkAdvertised(ctx context.Context, addresses map[string]string) 
 			err = i18n.Errorf("it is %s", found)
 		}
 		fix := i18n.Sprintf(
-			"set remotingAccessAddr in its rmq-proxy.json to a host that clients can reach, and publish remotingListenPort under the same number")
+			"set remotingAccessAddr in its rmq-proxy.json to a host that clients can reach, and publish remotingListenPort " +
+				"under the same number")
 		if r.proxyService() == wire.ServiceGRPC {
 			fix = i18n.Sprintf(
-				"set useEndpointPortFromRequest=true in its rmq-proxy.json or, in local mode, brokerIP1 and grpcServerPort to what clients can reach")
+				"set useEndpointPortFromRequest=true in its rmq-proxy.json or, in local mode, brokerIP1 and grpcServerPort to " +
+					"what clients can reach")
 		}
 		return usagef("the proxy advertises %s in its routes, which cannot be reached from here (%w): %s", address, err, fix)
 	}
@@ -256,9 +258,10 @@ func checkProxies(plan *workloads.Plan, p *profiles.Profile, driverName string) 
 	case p.ServesOnlyGRPC():
 		return i18n.Errorf("profile %s cannot serve the driver %s: %s", p.Name, driverName, localModeAdvice())
 	}
-	return driver.CheckNeeds(plan.Needs(), remotingProxyCapabilities(i18n.Coded("proxy.ofProfile", "of %s", p.Name), func(f workloads.Feature) bool {
-		return p.HasJavaProxy() && (f == workloads.PopMode || f == workloads.Priorities || f == workloads.Requests)
-	}))
+	return driver.CheckNeeds(plan.Needs(),
+		remotingProxyCapabilities(i18n.Coded("proxy.ofProfile", "of %s", p.Name), func(f workloads.Feature) bool {
+			return p.HasJavaProxy() && (f == workloads.PopMode || f == workloads.Priorities || f == workloads.Requests)
+		}))
 }
 
 // handshakeTimeout is how long each address of an external peer may take to accept a client.

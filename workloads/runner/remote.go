@@ -122,7 +122,8 @@ func (c *Remote) explainBroken(ctx context.Context, err error) error {
 	if !errors.Is(err, rpc.ErrClosed) || ctx.Err() != nil {
 		return err
 	}
-	return c.explain(ctx, theCoordinator, i18n.CodedErrorf("coordinator.lost", "the connection to the coordinator was lost: %w", err))
+	return c.explain(ctx, theCoordinator,
+		i18n.CodedErrorf("coordinator.lost", "the connection to the coordinator was lost: %w", err))
 }
 
 // measureRemotely replaces measure for a job with a Remote. If the connection ends before the run does, r.result is

@@ -46,7 +46,9 @@ func must[T any](v T, err error) T {
 
 func newRemoteRig(t *testing.T, cfg refbroker.Config) *remoteRig {
 	t.Helper()
-	rig := &remoteRig{Remote: NewRemote(2, "rmqbench:1"), cluster: must(refbroker.Start(t.Context(), cfg)), exited: make(chan struct{})}
+	rig := &remoteRig{
+		Remote: NewRemote(2, "rmqbench:1"), cluster: must(refbroker.Start(t.Context(), cfg)), exited: make(chan struct{}),
+	}
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
 	var podEnd net.Conn
 	rig.stream, podEnd = net.Pipe()
@@ -132,7 +134,8 @@ func TestRemoteRuns(t *testing.T) {
 		o.Created = func(dir string) { created = dir }
 		o.Inspect = func(s BrokerState) { states = append(states, s) }
 		w := &loadWatcher{underLoad: func() {
-			if f := results.Follow(os.DirFS(o.Out), o.Out); f.Refresh() != nil || len(f.Points) == 0 || !results.IsRunning(os.DirFS(o.Out)) {
+			if f := results.Follow(os.DirFS(o.Out), o.Out); f.Refresh() != nil || len(f.Points) == 0 ||
+				!results.IsRunning(os.DirFS(o.Out)) {
 				t.Errorf("the run cannot be followed: %+v", f.Record)
 			}
 		}}
@@ -212,7 +215,8 @@ func TestRemoteRunEndsEarly(t *testing.T) {
 				t.Fatal(rec, err)
 			}
 			rec = must(Open(o.Out))
-			if v := rec.Run.Verdict; v.Status != results.Incomplete || !strings.Contains(v.Cause().Text, c.reason) || rec.Recovered != c.recovered ||
+			if v := rec.Run.Verdict; v.Status != results.Incomplete || !strings.Contains(v.Cause().Text, c.reason) ||
+				rec.Recovered != c.recovered ||
 				rec.Run.Phases[0].Operations[0].Count == 0 || rec.Run.Ledger.Lost > 0 || results.IsRunning(rec.Files()) {
 				t.Errorf("%+v, recovered: %v, %+v", v, rec.Recovered, rec.Run.Ledger)
 			}
@@ -229,7 +233,8 @@ func TestRemoteFault(t *testing.T) {
 	o := rig.options(t, "duration: 1h, events: [{at: 100ms, fault: {freeze: one, for: 30m}}]")
 	log := filepath.Join(t.TempDir(), "commands")
 	o.Profile = writeFile(t, t.TempDir(), "staging.yaml", fmt.Sprintf("name: staging\nkind: external\nnodes:\n"+
-		"- {name: one, role: broker, address: %q, freeze: 'echo freeze >>%s', thaw: 'echo thaw >>%[2]s'}", rig.cluster.Brokers()[0].Addr, log))
+		"- {name: one, role: broker, address: %q, freeze: 'echo freeze >>%s', thaw: 'echo thaw >>%[2]s'}",
+		rig.cluster.Brokers()[0].Addr, log))
 	go func() {
 		for !isFile(log) && t.Context().Err() == nil {
 			time.Sleep(10 * time.Millisecond)
@@ -291,7 +296,8 @@ func TestCoordinatorGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stream, podEnd := net.Pipe()
 		defer stream.Close()
-		if err := ServeCoordinator(t.Context(), podEnd, nil, "token", 1); err == nil || !strings.Contains(err.Error(), "received for 2m0s") {
+		if err := ServeCoordinator(t.Context(), podEnd, nil, "token", 1); err == nil ||
+			!strings.Contains(err.Error(), "received for 2m0s") {
 			t.Error(err)
 		}
 	})
@@ -313,13 +319,16 @@ consumers: {audit: {}}
 phases:
   steady: {duration: 1s, arrivals: {shop: 10/s}, events: [{at: 0s, rewind: {group: audit, offset: 0}}]}
   replay: {duration: 2s, arrivals: {replay: {trace: {file: arrivals.csv}}}}`)
-	job := must(Prepare(Options{Workload: workload, Profile: "external", Driver: wire.Name, Set: []string{"namesrv=h:1", "tls=true", "tlsCA=" + ca}}))
+	job := must(Prepare(Options{
+		Workload: workload, Profile: "external", Driver: wire.Name, Set: []string{"namesrv=h:1", "tls=true", "tlsCA=" + ca},
+	}))
 	var packed packedJob
 	if err := errors.Join(json.Unmarshal(must(json.Marshal(must(job.pack(job.Plan)))), &packed), os.RemoveAll(dir)); err != nil {
 		t.Fatal(err)
 	}
 	got := must(packed.unpack(t.TempDir()))
-	if !reflect.DeepEqual(got.Plan, job.Plan) || !reflect.DeepEqual(got.Describe(), job.Describe()) || got.access.TLS.VerifyConnection == nil {
+	if !reflect.DeepEqual(got.Plan, job.Plan) || !reflect.DeepEqual(got.Describe(), job.Describe()) ||
+		got.access.TLS.VerifyConnection == nil {
 		t.Errorf("got %+v, want %+v", got.Plan, job.Plan)
 	}
 }

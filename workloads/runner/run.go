@@ -172,7 +172,8 @@ func (r *run) finish(problem error) (*results.Record, error) {
 	r.result.Diagnosis = diagnosis.Of(&results.Record{Dir: r.dir, Run: *r.result})
 	unsaved := errors.Join(r.writer.Save(r.result), r.writer.Close())
 	if unsaved != nil {
-		problem = errors.Join(problem, i18n.Errorf("saving the result in %s: %w; what was written earlier is still there", r.dir, unsaved))
+		problem = errors.Join(problem,
+			i18n.Errorf("saving the result in %s: %w; what was written earlier is still there", r.dir, unsaved))
 	}
 	if problem != nil && len(r.result.Phases) == 0 {
 		problem = i18n.Errorf("%w\nNothing was measured; logs are in %s", problem, r.dir)
@@ -200,7 +201,8 @@ func (r *run) finish(problem error) (*results.Record, error) {
 func isSetupProblem(err error) bool {
 	return driver.IsSetupError(err) || errors.Is(err, load.ErrGroupInUse) || errors.Is(err, errNotEffective) ||
 		errors.Is(err, workloads.ErrUnknownBroker) || errors.Is(err, wire.ErrCluster) || errors.Is(err, load.ErrFileLimit) ||
-		errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.HostnameError)) || errors.As(err, new(tls.RecordHeaderError))
+		errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.HostnameError)) ||
+		errors.As(err, new(tls.RecordHeaderError))
 }
 
 // measure starts the target, drives the load and stops the target. r.result is filled in as far as possible,

@@ -30,9 +30,13 @@ func TestUnsavedResult(t *testing.T) {
 	measured := *begun
 	measured.Finished = testNow.Add(time.Second)
 	measured.Verdict.Status = results.Valid
-	measured.Phases = []results.Phase{{Name: "rush", EndMillis: 1000, Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}}}
+	measured.Phases = []results.Phase{
+		{Name: "rush", EndMillis: 1000,
+			Operations: []results.Operation{{Name: results.OpSend, Planned: 4321, Count: 4321, Rate: 4321}}},
+	}
 	rec, err := (&run{dir: dir, result: &measured, writer: w}).finish(nil)
-	if err == nil || !strings.Contains(err.Error(), "saving the result in "+dir) || rec == nil || rec.Run.Phases[0].Operations[0].Count != 4321 {
+	if err == nil || !strings.Contains(err.Error(), "saving the result in "+dir) || rec == nil ||
+		rec.Run.Phases[0].Operations[0].Count != 4321 {
 		t.Errorf("%v; the record: %+v", err, rec)
 	}
 }
@@ -51,7 +55,8 @@ func TestRunIDsAreUnique(t *testing.T) {
 			t.Fatal(err)
 		}
 		if first.result.ID == second.result.ID || first.targetRunID() == second.targetRunID() {
-			t.Errorf("IDs %s and %s, on the target %s and %s", first.result.ID, second.result.ID, first.targetRunID(), second.targetRunID())
+			t.Errorf("IDs %s and %s, on the target %s and %s", first.result.ID, second.result.ID, first.targetRunID(),
+				second.targetRunID())
 		}
 	})
 }
@@ -64,7 +69,8 @@ func TestPlannedRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := run{Job: &Job{Plan: plan}, result: &results.Run{ID: "x"}}
-	if run := a.plannedRecord(); run.ID != "x" || len(run.Phases) != 4 || !run.Phases[0].Warmup || run.Phases[1].Warmup || len(a.result.Phases) > 0 {
+	if run := a.plannedRecord(); run.ID != "x" || len(run.Phases) != 4 || !run.Phases[0].Warmup || run.Phases[1].Warmup ||
+		len(a.result.Phases) > 0 {
 		t.Errorf("%+v, and of the run itself %+v", run, a.result.Phases)
 	}
 }

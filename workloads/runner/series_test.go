@@ -55,7 +55,11 @@ func listDir(t *testing.T, dir string) string {
 
 func TestResume(t *testing.T) {
 	t.Parallel()
-	own := results.Run{Driver: "wire", Profile: results.Profile{Name: "p", Kind: "go"}, Workload: results.Workload{SHA256: strings.Repeat("ab", 32), Seed: 1, Set: []string{"a=1", "b=2"}}}
+	own := results.Run{
+		Driver: "wire", Profile: results.Profile{Name: "p", Kind: "go"}, Workload: results.Workload{
+			SHA256: strings.Repeat("ab", 32), Seed: 1, Set: []string{"a=1", "b=2"},
+		},
+	}
 	late := func(r *results.Run) { r.Verdict = results.Verdict{Status: results.Invalid, Reasons: []string{"late"}} }
 	cut := func(r *results.Run) {
 		r.Verdict = results.Verdict{Status: results.Incomplete, Reasons: []string{"cut"}}
@@ -110,14 +114,18 @@ func TestResumeTwiceKilled(t *testing.T) {
 
 func TestResumeRejectsOtherSeries(t *testing.T) {
 	t.Parallel()
-	own := results.Run{Driver: "wire", Profile: results.Profile{Name: "p"}, Workload: results.Workload{SHA256: strings.Repeat("ab", 32)}}
+	own := results.Run{
+		Driver: "wire", Profile: results.Profile{Name: "p"}, Workload: results.Workload{SHA256: strings.Repeat("ab", 32)},
+	}
 	cut := func(r *results.Run) { r.Finished = time.Time{} }
 	for want, edit := range map[string]func(*results.Run){
 		"differs in its workload":                           func(r *results.Run) { r.Workload.SHA256 = strings.Repeat("cd", 32) },
 		"differs in its driver (client-go, requested wire)": func(r *results.Run) { r.Driver = "client-go" },
 		"differs in its target (q, requested p)":            func(r *results.Run) { r.Profile.Name = "q" },
 		"differs in its settings (x=1, requested none)":     func(r *results.Run) { r.Workload.Set = []string{"x=1"} },
-		"was made on another machine (x, 2 cores":           func(r *results.Run) { r.Environment = results.Environment{Cores: 2, CPU: "x"} },
+		"was made on another machine (x, 2 cores": func(r *results.Run) {
+			r.Environment = results.Environment{Cores: 2, CPU: "x"}
+		},
 	} {
 		root := writeSeries(t, own, cut, edit)
 		_, err := resume(root, 3, &own)
@@ -128,7 +136,8 @@ func TestResumeRejectsOtherSeries(t *testing.T) {
 			t.Errorf("something was moved before the series was rejected: %s", listDir(t, root))
 		}
 	}
-	if _, err := (&SeriesOptions{Repeat: 2}).keptRuns(&Options{Out: writeSeries(t, own, nil, nil)}, &own); err == nil || !strings.Contains(err.Error(), "--resume") {
+	if _, err := (&SeriesOptions{Repeat: 2}).keptRuns(&Options{Out: writeSeries(t, own, nil, nil)}, &own); err == nil ||
+		!strings.Contains(err.Error(), "--resume") {
 		t.Errorf("a series that is there, without --resume: %v", err)
 	}
 	root := t.TempDir()

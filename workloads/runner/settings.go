@@ -124,7 +124,8 @@ func (r *run) verifySettings(written map[string]string, nodes []results.Node) er
 	}
 	var ignored []results.IgnoredSetting
 	for _, n := range nodes {
-		if err := cmp.Or(checkMessageSize(r.Plan, i18n.Plain(n.Name), n.Settings["maxMessageSize"], external), checkPullBatch(r.Plan, n)); err != nil {
+		if err := cmp.Or(checkMessageSize(r.Plan, i18n.Plain(n.Name), n.Settings["maxMessageSize"], external),
+			checkPullBatch(r.Plan, n)); err != nil {
 			return err
 		}
 		if !external {
@@ -227,7 +228,8 @@ func (r *run) recordedSettings(written map[string]string, nodes []results.Node) 
 		all["client."+key] = value
 	}
 	recordAccess(all, &r.Profile.Access)
-	if r.Profile.UsesProxy() && r.Profile.Kind == profiles.External { // so that runs with and without the proxy count as runs on different targets
+	// so that runs with and without the proxy count as runs on different targets
+	if r.Profile.UsesProxy() && r.Profile.Kind == profiles.External {
 		all["throughProxy"] = "true"
 	}
 	return all
@@ -274,7 +276,8 @@ func (r *run) timingSettings() (map[string]string, error) {
 	levels := len(payload.DelayLevels(all[delayTable])) - 1
 	for _, p := range r.Plan.Producers {
 		if p.Delay.Level > levels {
-			return nil, usagef("producer group %s uses delay level %d, and messageDelayLevel has only %d levels", p.Name, p.Delay.Level, levels)
+			return nil, usagef("producer group %s uses delay level %d, and messageDelayLevel has only %d levels", p.Name,
+				p.Delay.Level, levels)
 		}
 	}
 	return all, nil

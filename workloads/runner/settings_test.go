@@ -31,15 +31,19 @@ func TestFoldCommonSettings(t *testing.T) {
 func TestVerifySettings(t *testing.T) {
 	t.Parallel()
 	a := &run{Job: &Job{Profile: &profiles.Profile{Kind: profiles.Java}, Plan: new(workloads.Plan)}, result: new(results.Run)}
-	written := map[string]string{"b.brokerRole": "SLAVE", "b.traceOn": "TRUE", "b.ratio": "1", "b.configStorePath": "/a", "b.timerPrecisionMs": "300"}
+	written := map[string]string{
+		"b.brokerRole": "SLAVE", "b.traceOn": "TRUE", "b.ratio": "1", "b.configStorePath": "/a", "b.timerPrecisionMs": "300",
+	}
 	nodes := []results.Node{{Name: "b", Role: profiles.RoleBroker, Settings: map[string]string{
-		"enableControllerMode": "true", "brokerRole": "SYNC_MASTER", "traceOn": "true", "ratio": "1.0", "configStorePath": "/b", "timerPrecisionMs": "200",
+		"enableControllerMode": "true", "brokerRole": "SYNC_MASTER", "traceOn": "true", "ratio": "1.0",
+		"configStorePath": "/b", "timerPrecisionMs": "200",
 	}}}
 	const want = `a setting is not in force: b uses timerPrecisionMs="200" instead of "300"`
 	if err := a.verifySettings(written, nodes); !errors.Is(err, errNotEffective) || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
-	if got := a.result.Profile.Ignored; len(got) != 1 || got[0] != (results.IgnoredSetting{Node: "b", Key: "timerPrecisionMs", Requested: "300", Effective: "200"}) {
+	if got := a.result.Profile.Ignored; len(got) != 1 ||
+		got[0] != (results.IgnoredSetting{Node: "b", Key: "timerPrecisionMs", Requested: "300", Effective: "200"}) {
 		t.Errorf("the record has the ignored settings %+v", got)
 	}
 	if got := a.recordedSettings(written, nodes)["brokerRole"]; got != "SYNC_MASTER" {
@@ -141,7 +145,9 @@ func TestKeysOfProfilesReachTheTarget(t *testing.T) {
 // The record of a run tells apart what changed the workload, what changed the target, and what only locates it.
 func TestRecordClassifiesSets(t *testing.T) {
 	t.Parallel()
-	j, err := Prepare(Options{Workload: "smoke", Profile: "external", Driver: "wire", Set: []string{"namesrv=h:1", "cluster=c", "tls=true", "scale=2"}})
+	j, err := Prepare(Options{
+		Workload: "smoke", Profile: "external", Driver: "wire", Set: []string{"namesrv=h:1", "cluster=c", "tls=true", "scale=2"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,9 @@ func TestPeerAtWrongPort(t *testing.T) {
 	server := httptest.NewServer(nil)
 	defer server.Close()
 	address := server.Listener.Addr().String()
-	job, err := Prepare(Options{Workload: "quick", Profile: "artemis-external", Set: []string{"endpoint=" + address}, Out: t.TempDir()})
+	job, err := Prepare(Options{
+		Workload: "quick", Profile: "artemis-external", Set: []string{"endpoint=" + address}, Out: t.TempDir(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

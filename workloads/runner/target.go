@@ -85,7 +85,13 @@ func (c faultInjector) Fault(ctx context.Context, f faults.Fault) (load.Effect, 
 		}
 		return err
 	}
-	return load.Effect{At: effect.At, Uncertainty: effect.Uncertainty, DeletedPod: effect.DeletedPod, Over: over, Damage: effect.Damage}, nil
+	return load.Effect{
+		At:          effect.At,
+		Uncertainty: effect.Uncertainty,
+		DeletedPod:  effect.DeletedPod,
+		Over:        over,
+		Damage:      effect.Damage,
+	}, nil
 }
 
 // faultActions returns the distinct actions of a plan's faults, for which the target may need preparation.

@@ -31,7 +31,9 @@ func TestInterruptedFault(t *testing.T) {
 	here := l.Addr().String()
 	var away atomic.Int32 // responses of the name server that lack the broker
 	p := &profiles.Profile{Name: "staging", Kind: profiles.External, NameServers: []string{here}, Nodes: []profiles.NodeSpec{{
-		Name: "one", Role: profiles.RoleBroker, Address: here, Commands: map[faults.Action]string{faults.Kill: "true", faults.Start: "true"},
+		Name: "one", Role: profiles.RoleBroker, Address: here, Commands: map[faults.Action]string{
+			faults.Kill: "true", faults.Start: "true",
+		},
 	}}}
 	cluster, err := p.Start(t.Context(), profiles.Options{Admin: fakeNameServer(func() []byte {
 		if away.Add(-1) >= 0 {
@@ -61,7 +63,8 @@ func TestInterruptedFault(t *testing.T) {
 func TestInMemory(t *testing.T) {
 	t.Parallel()
 	for filesystem, want := range map[string]string{"ext4": "", "": "", "tmpfs": "/tmp/x, on tmpfs"} {
-		if got := warnInMemory(results.Environment{Filesystem: filesystem}, "/tmp/x").Text; !strings.Contains(got, want) || (got == "") != (want == "") {
+		if got := warnInMemory(results.Environment{Filesystem: filesystem}, "/tmp/x").Text; !strings.Contains(got, want) ||
+			(got == "") != (want == "") {
 			t.Errorf("on %q: %q", filesystem, got)
 		}
 	}
@@ -132,7 +135,9 @@ func TestDescribeNodes(t *testing.T) {
 	}
 	a := &run{Job: &Job{Profile: p}, log: slog.New(slog.NewTextHandler(io.Discard, nil))}
 	nodes := a.describeNodes(t.Context(), cluster)
-	has := map[string]string{profiles.RoleNameServer: "kvConfigPath", profiles.RoleBroker: "flushDiskType", profiles.RoleController: "controllerType"}
+	has := map[string]string{
+		profiles.RoleNameServer: "kvConfigPath", profiles.RoleBroker: "flushDiskType", profiles.RoleController: "controllerType",
+	}
 	seen := map[string]int{}
 	for _, n := range nodes {
 		seen[n.Role]++

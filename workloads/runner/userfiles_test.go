@@ -31,9 +31,11 @@ func TestOwnConfigurationFiles(t *testing.T) {
 settings: {flushDiskType: SYNC_FLUSH, brokerRole: SYNC_MASTER}
 nodes: [{name: n, role: namesrv}, {name: m, role: broker, conf: m.conf, settings: {deleteWhen: "05"}}, {name: s, role: broker, conf: s.conf}]`,
 		map[string]string{
-			"m.conf": "\ufeff# 主节点\r\nbrokerName = east \r\nlistenPort=10911\r\nstorePathCommitLog=/data/log\r\nabortFile=/data/abort\r\n" +
+			"m.conf": "\ufeff# 主节点\r\nbrokerName = east \r\nlistenPort=10911\r\nstorePathCommitLog=/data/log\r\n" +
+				"abortFile=/data/abort\r\n" +
 				"flushDiskType=ASYNC_FLUSH\r\ndeleteWhen=04\r\nfileReservedTime : 120\r\nmapedFileSizeCommitLog=1073741824\r\n",
-			"s.conf": "brokerName=east\nbrokerId=1\nbrokerRole=SLAVE\nhaMasterAddress=10.0.0.1:10912\nnamesrvAddr=10.0.0.1:9876;\\\n  10.0.0.2:9876\n",
+			"s.conf": "brokerName=east\nbrokerId=1\nbrokerRole=SLAVE\nhaMasterAddress=10.0.0.1:10912\n" +
+				"namesrvAddr=10.0.0.1:9876;\\\n  10.0.0.2:9876\n",
 		})
 	if err != nil {
 		t.Fatal(err)
@@ -70,13 +72,17 @@ func TestErrorsInOwnFiles(t *testing.T) {
 		{inGo, "\nfileReservedTime=48 # hours", "", "b.conf:2: fileReservedTime: "},
 		{inGo, `a=\u12`, "", "b.conf:1: malformed"},
 		{inGo, "brokerId=1\nbrokerRole=SLAVE", "", "which has no master"},
-		{strings.Replace(inGo, "]", ", {name: c, role: broker}]", 1), "brokerClusterName=east", "", "several clusters, [DefaultCluster east]"},
+		{strings.Replace(inGo, "]", ", {name: c, role: broker}]", 1), "brokerClusterName=east", "",
+			"several clusters, [DefaultCluster east]"},
 		{inGo, "enableControllerMode = true", "", "b.conf:1: enableControllerMode needs controllers"},
 		{inGo, "enableDLegerCommitLog=true", "", "needs kind java"},
-		{inJava, "enableDLegerCommitLog=true\ndLegerPeers=n0-a:1;n1-b:1;n2-c:1;", "", "b.conf:2: dLegerPeers lists 3 members, but the profile has 1"},
+		{inJava, "enableDLegerCommitLog=true\ndLegerPeers=n0-a:1;n1-b:1;n2-c:1;", "",
+			"b.conf:2: dLegerPeers lists 3 members, but the profile has 1"},
 		{inJava + "acl: acl.yml", "", "", "add aclEnable: true"},
-		{inJava + "acl: acl.yml", "aclEnable=true", "accounts:\n- accessKey: RocketMQ\n  secretKey: 12345678\n  admn: true", `acl.yml:4:3: unknown key "admn"`},
-		{inJava + "acl: acl.yml", "aclEnable=true", "accounts:\n- {accessKey: bob, secretKey: 12345678}", "accessKey, of at least 7 characters"},
+		{inJava + "acl: acl.yml", "aclEnable=true", "accounts:\n- accessKey: RocketMQ\n  secretKey: 12345678\n  admn: true",
+			`acl.yml:4:3: unknown key "admn"`},
+		{inJava + "acl: acl.yml", "aclEnable=true", "accounts:\n- {accessKey: bob, secretKey: 12345678}",
+			"accessKey, of at least 7 characters"},
 	} {
 		_, err := prepareWithFiles(t, tt.profile, map[string]string{"b.conf": tt.conf, "acl.yml": tt.acl})
 		if !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), tt.want) {

@@ -28,16 +28,20 @@ func withoutJars(t *testing.T) {
 func TestStartedVersionLacksFeature(t *testing.T) {
 	withoutJars(t)
 	for _, tt := range []struct{ workload, profile, set, want string }{
-		{"delay.yaml", "java4-master-slave", "java.heap=1g", "4.9.7 has no timer messages; use version 5.0.0 or later, or use a delay level"},
+		{"delay.yaml", "java4-master-slave", "java.heap=1g",
+			"4.9.7 has no timer messages; use version 5.0.0 or later, or use a delay level"},
 		{"pop.yaml", "java-single", "java.version=4.9.7", "has no pop consumers"},
-		{"smoke.yaml", "java-controller", "java.version=4.9.7", "has no controllers; use version 5.0.0 or later, or use the profile java-dledger"},
+		{"smoke.yaml", "java-controller", "java.version=4.9.7",
+			"has no controllers; use version 5.0.0 or later, or use the profile java-dledger"},
 		{"smoke.yaml", "java-proxy-local", "java.version=4.9.7", "has no proxies"},
 		{"smoke.yaml", "java4-acl", "broker.authenticationEnabled=true", "has no ACL 2.0"},
 		{"smoke.yaml", "java4-acl", "java.version=5.3.3", "has no ACL 1.0 (aclEnable); use a version before 5.3.3"},
 		{"smoke.yaml", "java4-acl", "java.version=5.3.2", ""},
 		{"pop.yaml", "java-dledger", "java.version=5.10.0", ""},
 	} {
-		_, err := Prepare(Options{Workload: tt.workload, Profile: tt.profile, Driver: "wire", Set: []string{tt.set}, NodeSchema: cli.Schema{}})
+		_, err := Prepare(Options{
+			Workload: tt.workload, Profile: tt.profile, Driver: "wire", Set: []string{tt.set}, NodeSchema: cli.Schema{},
+		})
 		if (tt.want == "" && err != nil) || (tt.want != "" && (!errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), tt.want))) {
 			t.Errorf("%s on %s with %s: %v, want %q", tt.workload, tt.profile, tt.set, err, tt.want)
 		}
@@ -73,14 +77,18 @@ func rejectingNode(t *testing.T, version int32) string {
 
 func TestExternalVersions(t *testing.T) {
 	t.Parallel()
-	j, err := Prepare(Options{Workload: "pop.yaml", Profile: "external", Driver: "wire", Set: []string{"namesrv=127.0.0.1:1", "provision=false"}})
+	j, err := Prepare(Options{
+		Workload: "pop.yaml", Profile: "external", Driver: "wire", Set: []string{"namesrv=127.0.0.1:1", "provision=false"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := &run{Job: j, log: slog.New(slog.DiscardHandler)}
 	client := wire.NewInspector(j.access)
 	defer client.Close()
-	for number, want := range map[int32]string{0: "", 407: "4.9.7", 477: "5.3.2", 513: "5.5.0", 532: "5.6.0-SNAPSHOT", 615: "6.0.1"} {
+	for number, want := range map[int32]string{
+		0: "", 407: "4.9.7", 477: "5.3.2", 513: "5.5.0", 532: "5.6.0-SNAPSHOT", 615: "6.0.1",
+	} {
 		nodes := []results.Node{{Name: "b", Role: "broker", Address: rejectingNode(t, number)}}
 		r.queryNodes(t.Context(), client, nodes)
 		err := r.checkVersions(nodes)
@@ -93,7 +101,11 @@ func TestExternalVersions(t *testing.T) {
 func TestJavaSettingsInComparison(t *testing.T) {
 	withoutJars(t)
 	base := Options{Workload: "smoke.yaml", Set: []string{"java.heap=512m"}, NodeSchema: cli.Schema{}}
-	m := Matrix{Profiles: []string{"go-single", "java-single", "mixed-controller"}, Drivers: []string{"wire"}, Vary: []string{"java.version=5.3.3,5.5.0"}}
+	m := Matrix{
+		Profiles: []string{"go-single", "java-single", "mixed-controller"}, Drivers: []string{"wire"}, Vary: []string{
+			"java.version=5.3.3,5.5.0",
+		},
+	}
 	jobs, err := m.Prepare(base)
 	if err != nil {
 		t.Fatal(err)
@@ -111,7 +123,8 @@ func TestJavaSettingsInComparison(t *testing.T) {
 	}
 	m.Profiles = []string{"go-single", "go-controller"}
 	m.Vary = nil
-	if _, err := m.Prepare(base); !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), "applies only to profiles with Java nodes") {
+	if _, err := m.Prepare(base); !errors.Is(err, ErrUsage) ||
+		!strings.Contains(err.Error(), "applies only to profiles with Java nodes") {
 		t.Errorf("without a Java profile: %v", err)
 	}
 }

@@ -34,7 +34,9 @@ func TestAwaitJITIdle(t *testing.T) {
 // The wait after a warm-up ends with the work of the busiest node, and has a limit.
 func TestAwaitRest(t *testing.T) {
 	t.Parallel()
-	for busyFor, want := range map[time.Duration]time.Duration{0: time.Second, 12 * time.Second: 13 * time.Second, time.Hour: maxRestWait} {
+	for busyFor, want := range map[time.Duration]time.Duration{
+		0: time.Second, 12 * time.Second: 13 * time.Second, time.Hour: maxRestWait,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			awaitRest(t.Context(), func() map[string]time.Duration {

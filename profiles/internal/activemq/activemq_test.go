@@ -56,7 +56,9 @@ func TestRolesOfPair(t *testing.T) {
 		{"AMQ221000 AMQ221109 AMQ221031 AMQ221007", 1, false},
 		{"AMQ221000 AMQ221109 AMQ221031 AMQ221000", 1, false},
 	} {
-		nodes := []target.Node{{Address: "127.0.0.1:1", PID: tt.pid, Log: filepath.Join(t.TempDir(), "log")}, {Address: active.Addr().String()}}
+		nodes := []target.Node{
+			{Address: "127.0.0.1:1", PID: tt.pid, Log: filepath.Join(t.TempDir(), "log")}, {Address: active.Addr().String()},
+		}
 		if err := os.WriteFile(nodes[0].Log, []byte(tt.log), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -44,7 +44,8 @@ var artemisKey = regexp.MustCompile(`^((address|cluster|acceptor)\.)?[A-Za-z][\w
 
 func (*artemis) CheckKey(key string, _ bool) error {
 	if !artemisKey.MatchString(key) {
-		return i18n.Errorf("%q is not a setting of Artemis: name an element of broker.xml, or one after address., cluster. or acceptor.", key)
+		return i18n.Errorf(
+			"%q is not a setting of Artemis: name an element of broker.xml, or one after address., cluster. or acceptor.", key)
 	}
 	return nil
 }
@@ -62,11 +63,13 @@ func (*artemis) Tune(level target.Durability) (target.Tuning, error) {
 	if level == target.Fsync {
 		return target.Tuning{Broker: map[string]string{"journal-datasync": "true", "journal-sync-non-transactional": "true"}}, nil
 	}
-	return target.Tuning{Broker: map[string]string{"journal-datasync": "false", "journal-type": "MAPPED", "journal-buffer-timeout": "0"}}, nil
+	return target.Tuning{Broker: map[string]string{"journal-datasync": "false", "journal-type": "MAPPED",
+		"journal-buffer-timeout": "0"}}, nil
 }
 
 func (a *artemis) Promise(broker map[string]string) target.Promise {
-	p := a.promise(broker, map[string]string{"journal-datasync": "true", "journal-sync-non-transactional": "true", "persistence-enabled": "true"})
+	p := a.promise(broker,
+		map[string]string{"journal-datasync": "true", "journal-sync-non-transactional": "true", "persistence-enabled": "true"})
 	if len(a.Spec.Nodes) > 1 && p.Settings["persistence-enabled"] == "true" {
 		p.Level = target.Replicated
 		p.Settings["ha-policy"] = "replication"
@@ -104,11 +107,13 @@ func (a *artemis) Configure(node int, all []target.Placement) target.Launch {
 	at, user := all[node], a.Spec.Access
 	etc := func(name string) string { return filepath.Join(at.Dir, "etc", name) }
 	launch := a.Launch(node, at, "-XX:+AlwaysPreTouch", "-XX:+UseStringDeduplication", // as in artemis.profile
-		"-Djava.security.auth.login.config="+etc("login.config"), "-Dorg.slf4j.simpleLogger.log.org.apache.activemq.audit=off") // it would log every message
+		// it would log every message
+		"-Djava.security.auth.login.config="+etc("login.config"), "-Dorg.slf4j.simpleLogger.log.org.apache.activemq.audit=off")
 	elements := func(prefix string) string { return formatSettings(launch.Settings, prefix, "<%[1]s>%[2]s</%[1]s>\n") }
 	var pair, permissions string
 	if len(all) > 1 {
-		pair = fmt.Sprintf(pairXML, at.Address(), all[1-node].Address(), a.pairPassword, elements("cluster."), []string{primaryXML, backupXML}[node])
+		pair = fmt.Sprintf(pairXML, at.Address(), all[1-node].Address(), a.pairPassword, elements("cluster."),
+			[]string{primaryXML, backupXML}[node])
 	}
 	for _, kind := range []string{"send", "consume", "browse", "manage", "createAddress", "deleteAddress",
 		"createDurableQueue", "deleteDurableQueue", "createNonDurableQueue", "deleteNonDurableQueue"} {

@@ -34,7 +34,8 @@ var classicKey = regexp.MustCompile(`^((kahadb|policy)\.\w+|transport\.[\w.]+|\w
 
 func (*classic) CheckKey(key string, _ bool) error {
 	if !classicKey.MatchString(key) {
-		return i18n.Errorf("%q is not a setting of ActiveMQ: name a property of the broker, or one after kahadb., policy. or transport.", key)
+		return i18n.Errorf(
+			"%q is not a setting of ActiveMQ: name a property of the broker, or one after kahadb., policy. or transport.", key)
 	}
 	return nil
 }

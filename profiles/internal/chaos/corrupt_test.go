@@ -21,7 +21,8 @@ func TestCorrupt(t *testing.T) {
 		dir := t.TempDir()
 		outside := filepath.Join(t.TempDir(), "outside")
 		log := filepath.Join(dir, "log")
-		if err := errors.Join(os.Mkdir(log, 0o755), os.WriteFile(log+"/0", content, 0o600), os.WriteFile(log+"/1", content[written:], 0o600),
+		if err := errors.Join(os.Mkdir(log, 0o755), os.WriteFile(log+"/0", content, 0o600),
+			os.WriteFile(log+"/1", content[written:], 0o600),
 			os.WriteFile(outside, content, 0o600), os.Symlink(outside, log+"/2"), os.WriteFile(dir+"/other", content, 0o600)); err != nil {
 			t.Fatal(err)
 		}

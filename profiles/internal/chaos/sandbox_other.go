@@ -10,7 +10,8 @@ import (
 	"rmqbench/profiles/faults"
 )
 
-var errNeedsLinux = i18n.Errorf("network and disk faults and power cuts need Linux; kill, stop, restart, freeze and corrupt work here")
+var errNeedsLinux = i18n.Errorf(
+	"network and disk faults and power cuts need Linux; kill, stop, restart, freeze and corrupt work here")
 
 // Unsupported returns in one sentence why this machine cannot inject a fault, or nothing if it can.
 func Unsupported(a faults.Action) i18n.Message {

@@ -35,7 +35,8 @@ func interceptSyncCalls(d *delay) error {
 	program := syncFilter()
 	prog := unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]}
 	flags := []uintptr{
-		unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV, // Linux 5.19: signals do not restart the call
+		// Linux 5.19: signals do not restart the call
+		unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV,
 		unix.SECCOMP_FILTER_FLAG_NEW_LISTENER,
 	}
 	var lastErr unix.Errno
@@ -53,7 +54,8 @@ func interceptSyncCalls(d *delay) error {
 // syncFilter returns a filter that intercepts syncCalls and allows all others. In struct
 // seccomp_data the number of the call is at offset 0, the architecture at 4.
 func syncFilter() []unix.SockFilter {
-	const load, equal, ret = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, unix.BPF_RET | unix.BPF_K
+	const load, equal, ret = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ |
+		unix.BPF_K, unix.BPF_RET | unix.BPF_K
 	n := uint8(len(syncCalls))
 	program := []unix.SockFilter{
 		{Code: load, K: 4}, {Code: equal, K: auditArch, Jf: n + 1},

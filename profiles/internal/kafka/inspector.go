@@ -33,10 +33,14 @@ func (in inspector) fetchMetadata(ctx context.Context) (kadm.Metadata, error) {
 	}
 	options := []kgo.Opt{
 		kgo.SeedBrokers(seeds...), kgo.DialTLSConfig(in.Options.TLS), kgo.DisableClientMetrics(), kgo.DialTimeout(requestTimeout),
-		kgo.RequestTimeoutOverhead(requestTimeout), kgo.RequestRetries(len(seeds)), kgo.RetryBackoffFn(func(int) time.Duration { return 0 }),
+		kgo.RequestTimeoutOverhead(requestTimeout), kgo.RequestRetries(len(seeds)), kgo.RetryBackoffFn(func(int) time.Duration {
+			return 0
+		}),
 	}
 	if user := (scram.Auth{User: in.Spec.Access.AccessKey, Pass: in.Spec.Access.SecretKey}); user.User != "" {
-		all := []sasl.Mechanism{plain.Auth{User: user.User, Pass: user.Pass}.AsMechanism(), user.AsSha256Mechanism(), user.AsSha512Mechanism()}
+		all := []sasl.Mechanism{
+			plain.Auth{User: user.User, Pass: user.Pass}.AsMechanism(), user.AsSha256Mechanism(), user.AsSha512Mechanism(),
+		}
 		chosen := slices.IndexFunc(all, func(m sasl.Mechanism) bool { return m.Name() == in.Spec.Client["sasl"] })
 		options = append(options, kgo.SASL(all[max(0, chosen)]))
 	}
@@ -66,7 +70,12 @@ func (in inspector) Roles(ctx context.Context) (*target.Roles, error) {
 	most := -1
 	for _, b := range metadata.Brokers {
 		address := net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
-		group.Replicas = append(group.Replicas, target.Replica{Address: address, ID: int64(b.NodeID), InSync: !behind[b.NodeID], Offset: -1})
+		group.Replicas = append(group.Replicas, target.Replica{
+			Address: address,
+			ID:      int64(b.NodeID),
+			InSync:  !behind[b.NodeID],
+			Offset:  -1,
+		})
 		if led[b.NodeID] > most {
 			group.Master = address
 			most = led[b.NodeID]

@@ -33,7 +33,8 @@ var jvmFlags = []string{"-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyP
 
 // managedKeys are set by this package.
 var managedKeys = []string{
-	"process.roles", "node.id", "log.dirs", "listeners", "controller.listener.names", "inter.broker.listener.name", "controller.quorum.voters",
+	"process.roles", "node.id", "log.dirs", "listeners", "controller.listener.names", "inter.broker.listener.name",
+	"controller.quorum.voters",
 }
 
 // unlistedKeys are valid, but missing from the log: the overrides for one listener, and the keys of the authorizer.
@@ -105,7 +106,8 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 	maps.Copy(settings, map[string]string{
 		"process.roles": "broker,controller", "node.id": strconv.Itoa(node), "log.dirs": filepath.Join(at.Dir, "data"),
 		"listeners":                 fmt.Sprintf("BROKER://%s,CONTROLLER://%s:%d", at.Address(), target.Loopback, at.Port+1),
-		"controller.listener.names": "CONTROLLER", "inter.broker.listener.name": "BROKER", "controller.quorum.voters": strings.Join(voters, ","),
+		"controller.listener.names": "CONTROLLER", "inter.broker.listener.name": "BROKER",
+		"controller.quorum.voters":       strings.Join(voters, ","),
 		"listener.security.protocol.map": cmp.Or(settings["listener.security.protocol.map"], "BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT"),
 	})
 	launch := a.Launch(node, at, jvmFlags...)
@@ -125,7 +127,8 @@ func checkKeys(settings map[string]string, log string) error {
 		return strings.Contains(log, "\t"+key+" = ") || unlistedKeys.MatchString(key)
 	})
 	if len(unknown) > 0 {
-		return target.UsageError(i18n.Errorf("unknown settings of Kafka: %s; its log lists the known ones after \"KafkaConfig values\"", strings.Join(unknown, ", ")))
+		return target.UsageError(i18n.Errorf("unknown settings of Kafka: %s; its log lists the known ones after \"KafkaConfig values\"",
+			strings.Join(unknown, ", ")))
 	}
 	return nil
 }

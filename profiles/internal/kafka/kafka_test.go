@@ -29,7 +29,9 @@ func TestPromise(t *testing.T) {
 
 func TestCheckKeys(t *testing.T) {
 	const log = "KafkaConfig values: \n\tlog.flush.interval.ms = null\n"
-	for key, known := range map[string]bool{"log.flush.interval.ms": true, "super.users": true, "log.flush.interval": false, "interval.ms": false} {
+	for key, known := range map[string]bool{
+		"log.flush.interval.ms": true, "super.users": true, "log.flush.interval": false, "interval.ms": false,
+	} {
 		if err := checkKeys(map[string]string{key: "1"}, log); (err == nil) != known {
 			t.Errorf("%s: %v", key, err)
 		}

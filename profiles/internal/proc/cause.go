@@ -21,10 +21,12 @@ var knownCauses = []struct {
 	line   *regexp.Regexp
 	advice i18n.Message
 }{
-	{regexp.MustCompile(`(?i)address already in use`), i18n.Sprintf("another process has its port: stop that process, or choose another port")},
+	{regexp.MustCompile(`(?i)address already in use`),
+		i18n.Sprintf("another process has its port: stop that process, or choose another port")},
 	{regexp.MustCompile(`Too small .*heap|GC triggered before VM init|OutOfMemoryError: Java heap`),
 		i18n.Sprintf("its heap is too small: raise it, for example with --set java.heap=1g")},
-	{regexp.MustCompile(`insufficient memory|Could not reserve enough`), i18n.Sprintf("this machine has too little memory for its heap: lower java.heap")},
+	{regexp.MustCompile(`insufficient memory|Could not reserve enough`),
+		i18n.Sprintf("this machine has too little memory for its heap: lower java.heap")},
 	{regexp.MustCompile(`^(Unrecognized|Improperly specified|Invalid) .*(option|size)`),
 		i18n.Sprintf("Java rejects an option: correct java.options of the profile")},
 }

@@ -250,7 +250,8 @@ func (l *Log) Write(b []byte) (int, error) {
 
 // noise matches the lines that explain nothing: the frames of a Java stack trace, and what a JVM prints around the
 // reason why it cannot start.
-var noise = regexp.MustCompile(`^\s+(at |\.\.\. \d+ )|^#$|^Error(: Could not create the Java|: A fatal exc| occurred during init)`)
+var noise = regexp.MustCompile(
+	`^\s+(at |\.\.\. \d+ )|^#$|^Error(: Could not create the Java|: A fatal exc| occurred during init)`)
 
 func (l *Log) addLine(line string) {
 	if l.readyAt.IsZero() && strings.Contains(line, l.readyLine) {

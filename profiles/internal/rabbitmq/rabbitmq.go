@@ -153,7 +153,8 @@ func (a *adapter) Configure(node int, all []target.Placement) target.Launch {
 	in := func(name string) string { return filepath.Join(self.Dir, name) }
 	// The helper VMs that a node starts inherit these flags. RabbitMQ asks the standard module for its own port.
 	distributionPort := strconv.Itoa(self.Port + distributionOffset)
-	flags := "-noinput -start_epmd false -erl_epmd_port " + distributionPort + " -epmd_module rmqbench_epmd -pa '" + self.Dir + "' " +
+	flags := "-noinput -start_epmd false -erl_epmd_port " + distributionPort + " -epmd_module rmqbench_epmd -pa '" +
+		self.Dir + "' " +
 		"-eval 'code:which(rmqbench_epmd) == non_existing andalso compile:file(rmqbench_epmd)'"
 	if a.Spec.MaxProcs > 0 {
 		flags += fmt.Sprintf(" +S %d", a.Spec.MaxProcs)

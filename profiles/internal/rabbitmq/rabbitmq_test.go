@@ -74,7 +74,9 @@ func TestMasterLeadsTheLoad(t *testing.T) {
 	var nodes []target.Node
 	var names []string
 	for range 3 {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(queues) }))
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_ = json.NewEncoder(w).Encode(queues)
+		}))
 		defer server.Close()
 		port := portOf(server.Listener.Addr().String()) - managementOffset
 		nodes = append(nodes, target.Node{Address: target.Placement{Port: port}.Address(), PID: 1})

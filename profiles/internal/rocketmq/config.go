@@ -43,7 +43,8 @@ func (a *adapter) config(node int, all []target.Placement) map[string]string {
 		conf["configStorePath"] = filepath.Join(at.Dir, "namesrv.properties")
 	case target.RoleController: // it takes its port from the list of peers
 		conf["controllerDLegerGroup"] = "controllers"
-		conf["controllerDLegerSelfId"], conf["controllerDLegerPeers"] = dledgerPeers(node, a.spec.WithRole(target.RoleController), all, 0)
+		conf["controllerDLegerSelfId"], conf["controllerDLegerPeers"] = dledgerPeers(node,
+			a.spec.WithRole(target.RoleController), all, 0)
 		conf["controllerStorePath"] = filepath.Join(at.Dir, "controller")
 		conf["configStorePath"] = filepath.Join(at.Dir, "controller.properties")
 	case target.RoleBroker:

@@ -164,7 +164,8 @@ func (v *inspector) DiskUsage(ctx context.Context, address string) (percent, cap
 			percent = max(percent, 100*ratio)
 		}
 	}
-	total, _, _ := strings.Cut(strings.TrimPrefix(info["commitLogDirCapacity"], "Total : "), ", Free") // "Total : 1.8 TiB, Free : 1.1 TiB."
+	// "Total : 1.8 TiB, Free : 1.1 TiB."
+	total, _, _ := strings.Cut(strings.TrimPrefix(info["commitLogDirCapacity"], "Total : "), ", Free")
 	if size, ok := admin.ParseRuntimeNumber(total); ok {
 		capacity = size
 	}
@@ -245,7 +246,9 @@ func (v *inspector) pendingInGroup(ctx context.Context, g target.Group, started 
 		return i18n.None
 	case slices.ContainsFunc(v.spec.Nodes, func(n target.NodeSpec) bool { return n.Group() == g.Name && v.spec.UsesDLedger(&n) }):
 		inSync = 1 + countFunc(g.Replicas, func(r target.Replica) bool { return r.ID > 0 }) // a follower has found the leader
-	case slices.ContainsFunc(started, func(n target.Node) bool { return n.Address == g.Master && strings.HasPrefix(n.Version, "4.") }):
+	case slices.ContainsFunc(started, func(n target.Node) bool {
+		return n.Address == g.Master && strings.HasPrefix(n.Version, "4.")
+	}):
 		inSync = v.countCaughtUp(ctx, g)
 	case len(v.Controllers) == 0:
 		status, _ := v.at(g.Master).HAStatus(ctx)

@@ -210,7 +210,8 @@ func (l *launcher) goLaunch(n *target.NodeSpec, dir string) target.Launch {
 
 func (l *launcher) javaLaunch(n *target.NodeSpec, dir string) target.Launch {
 	java := l.java.For(n.Program())
-	argv := append(java.Command(l.spec, n, dir, append(java.Flags(n.Program()), java.ModuleFlags()...)...), javadist.MainClass(n.Program()))
+	argv := append(java.Command(l.spec, n, dir, append(java.Flags(n.Program()), java.ModuleFlags()...)...),
+		javadist.MainClass(n.Program()))
 	return target.Launch{
 		Argv:         argv,
 		Env:          []string{"ROCKETMQ_HOME=" + java.Home},

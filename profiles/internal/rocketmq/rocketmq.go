@@ -60,7 +60,9 @@ func (a *adapter) checkOverride(key string) error {
 	if key == "enableDLegerCommitLog" {
 		return i18n.Errorf("enableDLegerCommitLog changes the topology: write it into a profile, or use java-dledger")
 	}
-	if slices.Contains(electedKeys, key) && slices.ContainsFunc(a.spec.Nodes, func(n target.NodeSpec) bool { return a.spec.UsesDLedger(&n) }) {
+	if slices.Contains(electedKeys, key) && slices.ContainsFunc(a.spec.Nodes, func(n target.NodeSpec) bool {
+		return a.spec.UsesDLedger(&n)
+	}) {
 		return i18n.Errorf("DLedger decides on %s: leave it out", key)
 	}
 	return a.CheckKey(key, true)
@@ -93,7 +95,9 @@ func (a *adapter) CheckTopology() (errs []error) {
 		if a.spec.UsesDLedger(n) && (a.spec.KindOf(n) != target.Java || a.spec.Controllers() > 0) {
 			fail("node %s: enableDLegerCommitLog needs kind java, and a profile without controllers", n.Name)
 		}
-		if slices.ContainsFunc(a.replicasOf(i), func(k int) bool { return a.spec.UsesDLedger(&a.spec.Nodes[k]) != a.spec.UsesDLedger(n) }) {
+		if slices.ContainsFunc(a.replicasOf(i), func(k int) bool {
+			return a.spec.UsesDLedger(&a.spec.Nodes[k]) != a.spec.UsesDLedger(n)
+		}) {
 			fail("%s: either all its replicas have enableDLegerCommitLog, or none", n.Group())
 		}
 		if a.spec.Elects(n) {

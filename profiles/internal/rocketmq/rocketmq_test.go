@@ -68,14 +68,18 @@ func TestAddNodeCredentials(t *testing.T) {
 	t.Parallel()
 	for second, allow := range map[target.Kind]string{target.Go: "", target.Java: "true"} {
 		a := &adapter{spec: &target.Spec{
-			Kind: target.Go, Settings: map[string]string{"authenticationEnabled": "true"}, Access: target.Access{AccessKey: "bench", SecretKey: "hush"},
+			Kind: target.Go, Settings: map[string]string{"authenticationEnabled": "true"}, Access: target.Access{
+				AccessKey: "bench", SecretKey: "hush",
+			},
 			Nodes: []target.NodeSpec{
-				{Role: target.RoleNameServer}, {Role: target.RoleController}, {Role: target.RoleBroker}, {Role: target.RoleBroker, Kind: second},
+				{Role: target.RoleNameServer}, {Role: target.RoleController}, {Role: target.RoleBroker}, {Role: target.RoleBroker,
+					Kind: second},
 			},
 		}}
 		for node := range 3 {
 			conf := a.config(node, make([]target.Placement, 4))
-			if conf["innerClientAuthenticationCredentials"] != `{"accessKey":"bench","secretKey":"hush"}` || conf["allowUnauthenticatedNodes"] != allow {
+			if conf["innerClientAuthenticationCredentials"] != `{"accessKey":"bench","secretKey":"hush"}` ||
+				conf["allowUnauthenticatedNodes"] != allow {
 				t.Errorf("with a %s broker, node %d has %v", second, node, conf)
 			}
 		}
@@ -97,9 +101,12 @@ func TestJavaCommand(t *testing.T) {
 	}
 	placements := []target.Placement{{Port: 1, ConfigFile: "n.conf"}, {Dir: "/d", ConfigFile: "b.conf"}}
 	for _, tt := range tests {
-		l := &launcher{adapter: &adapter{spec: spec}, java: &javadist.Distribution{Java: "java", Major: tt.major, Home: "/h", Classpath: "cp"}}
+		l := &launcher{
+			adapter: &adapter{spec: spec}, java: &javadist.Distribution{Java: "java", Major: tt.major, Home: "/h", Classpath: "cp"},
+		}
 		broker := l.Configure(1, placements)
-		if got := strings.Join(broker.Argv, " "); !strings.HasPrefix(got, "java -Duser.home=/d -Xms2g -Xmx2g -server ") || !strings.Contains(got, tt.want) || broker.Env[0] != "ROCKETMQ_HOME=/h" {
+		if got := strings.Join(broker.Argv, " "); !strings.HasPrefix(got, "java -Duser.home=/d -Xms2g -Xmx2g -server ") ||
+			!strings.Contains(got, tt.want) || broker.Env[0] != "ROCKETMQ_HOME=/h" {
 			t.Errorf("Java %d: %v %s", tt.major, broker.Env, got)
 		}
 		got := strings.Join(l.Configure(0, placements).Argv, " ")
@@ -119,7 +126,8 @@ func TestProperties(t *testing.T) {
 
 func TestPropertiesAreASCII(t *testing.T) {
 	t.Parallel()
-	if got, want := string(formatProperties(map[string]string{"regionId": "é杭😀"})), `regionId=\u00e9\u676d\ud83d\ude00`+"\n"; got != want {
+	if got, want := string(formatProperties(map[string]string{"regionId": "é杭😀"})),
+		`regionId=\u00e9\u676d\ud83d\ude00`+"\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -34,7 +34,8 @@ func (a *adapter) CheckSettings(ctx context.Context, opt target.CheckOptions) er
 	checkers := map[target.Kind]*settingsChecker{target.Go: {dry, "refbroker", opt.Go, opt}}
 	var unchecked error
 	// The settings in the library exist in every version, so an unmodified profile needs no jars here.
-	if spec.Runs(target.Java) && (spec.File != "" || len(dry.opt.Overrides)+len(spec.ProxySettings) > 0 || spec.Java.VersionRequired) {
+	if spec.Runs(target.Java) &&
+		(spec.File != "" || len(dry.opt.Overrides)+len(spec.ProxySettings) > 0 || spec.Java.VersionRequired) {
 		checkers[target.Java], unchecked = dry.javaChecker(ctx, opt)
 	}
 	var problems []error

@@ -19,7 +19,8 @@ func TestUserFileLosesItsLocations(t *testing.T) {
 		"readOnlyCommitLogStorePaths", "tieredStoreFilePath", "tieredStoreFilepath", "authConfigPath", "listenPort", "namesrvAddr",
 	}
 	file := filepath.Join(t.TempDir(), "broker.conf")
-	if err := os.WriteFile(file, []byte(strings.Join(locations, "=/mine\n")+"=/mine\nflushDiskType=SYNC_FLUSH\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(strings.Join(locations, "=/mine\n")+"=/mine\nflushDiskType=SYNC_FLUSH\n"),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	a := &adapter{spec: &target.Spec{Nodes: []target.NodeSpec{{Name: "b", Role: target.RoleBroker, Conf: file}}}}

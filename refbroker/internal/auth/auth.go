@@ -150,7 +150,9 @@ func (g *Gate) needsAuthorization(cmd *protocol.Command) bool {
 
 // authenticate returns the named user, or nil if there is none. Unless the request is whitelisted, signed must
 // confirm that it is signed with the user's secret.
-func (g *Gate) authenticate(ctx context.Context, name string, whitelisted bool, signed func(*protocol.Secret) bool) (*User, error) {
+func (g *Gate) authenticate(
+	ctx context.Context, name string, whitelisted bool, signed func(*protocol.Secret) bool,
+) (*User, error) {
 	user, err := g.user(ctx, name)
 	if err != nil || whitelisted || !g.settings.Authentication {
 		return user, err

@@ -75,7 +75,8 @@ func gateOf(t *testing.T, u *Users, s Settings) *Gate {
 	if err := s.Check(); err != nil {
 		t.Fatal(err)
 	}
-	return NewGate(&s, "C", func(_ context.Context, name string) (*User, error) { return u.Find(name), nil }, slog.New(slog.DiscardHandler))
+	return NewGate(&s, "C", func(_ context.Context, name string) (*User, error) { return u.Find(name), nil },
+		slog.New(slog.DiscardHandler))
 }
 
 var here = netip.MustParseAddr("10.1.2.3")
@@ -104,7 +105,8 @@ func TestPrecedence(t *testing.T) {
 		{[]string{"Allow Sub Topic:a", "Allow Pub Topic:b", "Allow Get,Pub Topic:c"}, "b c", "a"},
 		{[]string{"Allow Pub Topic:a", "default", "Deny Pub Topic:a", "Allow Pub Topic:*"}, "a b", ""},
 		{[]string{"Deny Pub Topic:*", "default", "Allow Pub Topic:a"}, "", "a"},
-		{[]string{"Allow Pub Topic:a 10.0.0.0/8", "Allow Pub Topic:b 10.1.2.4,192.168.0.0/16", "Allow Pub Topic:c 10.1.2.3"}, "a c", "b"},
+		{[]string{"Allow Pub Topic:a 10.0.0.0/8", "Allow Pub Topic:b 10.1.2.4,192.168.0.0/16", "Allow Pub Topic:c 10.1.2.3"},
+			"a c", "b"},
 		{[]string{"Deny Pub Topic:a 10.0.0.0/8", "Allow Pub Topic:*"}, "b", "a"},
 		{[]string{"Allow Pub Group:a", "Allow Pub Cluster:*"}, "", "a"},
 		{nil, "", "a"},
@@ -142,10 +144,15 @@ func TestActions(t *testing.T) {
 	t.Parallel()
 	u := openUsers(t)
 	must(t, u.Create(protocol.UserInfo{Username: "alice", Password: "1"}),
-		u.Grant("User:alice", policies("Allow Sub,Get Topic:a*", "Deny Pub,Update Topic:a-read", "Deny All Topic:a-none", "Deny Sub,Get Topic:a-1")))
-	for topic, want := range map[string]string{"a": "Sub|Get Pub|Sub|Get Sub|Update", "a-read": "Sub|Get Pub|Sub|Get Sub|Update", "a-none": "", "a-1": ""} {
+		u.Grant("User:alice",
+			policies("Allow Sub,Get Topic:a*", "Deny Pub,Update Topic:a-read", "Deny All Topic:a-none", "Deny Sub,Get Topic:a-1")))
+	for topic, want := range map[string]string{
+		"a": "Sub|Get Pub|Sub|Get Sub|Update", "a-read": "Sub|Get Pub|Sub|Get Sub|Update", "a-none": "", "a-1": "",
+	} {
 		var got []string
-		for text, acts := range map[string]action{"Pub": actPub, "Sub|Get": actSub | actGet, "Pub|Sub|Get": actPub | actSub | actGet, "Sub|Update": actSub | actUpdate} {
+		for text, acts := range map[string]action{
+			"Pub": actPub, "Sub|Get": actSub | actGet, "Pub|Sub|Get": actPub | actSub | actGet, "Sub|Update": actSub | actUpdate,
+		} {
 			if u.Find("alice").authorize("alice", []Permission{{topicKind, topic, acts}}, here) == nil {
 				got = append(got, text)
 			}
@@ -164,8 +171,10 @@ func TestReadMessage(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ topic, real, group, want string }{
 		{"T", "", "", "Topic:T"}, {"T", "other", "g", "Topic:T"}, {"%DLQ%g", "", "g", "Topic:%DLQ%g"}, {"%RETRY%h", "", "g", "Group:h"},
-		{"%RETRY%g_T", "", "g", "Topic:T"}, {"%RETRY%h_T", "", "h", "Group:h_T"}, {protocol.TopicSchedule, "T", "", "Topic:T"}, {protocol.TopicSchedule, "%RETRY%g", "", "Group:g"},
-		{protocol.TopicHalf, "T", "", "Topic:T"}, {"rmq_sys_wheel_timer", "T", "", "Topic:T"}, {"rmq_sys_wheel_timer", "", "", "Topic:rmq_sys_wheel_timer"},
+		{"%RETRY%g_T", "", "g", "Topic:T"}, {"%RETRY%h_T", "", "h", "Group:h_T"}, {protocol.TopicSchedule, "T", "",
+			"Topic:T"}, {protocol.TopicSchedule, "%RETRY%g", "", "Group:g"},
+		{protocol.TopicHalf, "T", "", "Topic:T"}, {"rmq_sys_wheel_timer", "T", "", "Topic:T"}, {"rmq_sys_wheel_timer", "", "",
+			"Topic:rmq_sys_wheel_timer"},
 	} {
 		m := protocol.Message{Topic: tt.topic}
 		if tt.real != "" {
@@ -225,7 +234,8 @@ func TestGate(t *testing.T) {
 	for _, name := range []string{"alice", "off", "root"} {
 		must(t, u.Create(protocol.UserInfo{Username: name, Password: name + "-secret"}))
 	}
-	must(t, u.Update(protocol.UserInfo{Username: "off", UserStatus: "DISABLE"}), u.Update(protocol.UserInfo{Username: "root", UserType: "super"}),
+	must(t, u.Update(protocol.UserInfo{Username: "off", UserStatus: "DISABLE"}),
+		u.Update(protocol.UserInfo{Username: "root", UserType: "super"}),
 		u.Grant("user:alice", policies("Allow Pub Topic:T", "Deny Pub Topic:D", "Allow Sub Group:g", "Allow All Topic:rmq_sys*")))
 	proven := Settings{Authentication: true, AuthenticationWhitelist: "26, 105"}
 	asked := Settings{Authorization: true, AuthorizationWhitelist: "10"}
@@ -248,13 +258,16 @@ func TestGate(t *testing.T) {
 		{proven, &protocol.Command{Code: protocol.CodeGetBrokerConfig}, ""},
 		{both, signedBy("alice", send("T")), ""},
 		{both, signedBy("root", send("other")), ""},
-		{both, signedBy("alice", send("other")), "User:alice has no permission to access Topic:other from 10.1.2.3, no matched policies."},
+		{both, signedBy("alice", send("other")),
+			"User:alice has no permission to access Topic:other from 10.1.2.3, no matched policies."},
 		{both, signedBy("alice", send("D")), "User:alice has no permission to access Topic:D from 10.1.2.3, the decision is deny."},
 		{both, signedBy("alice", send("rmq_sys_TRACE_DATA_cn")), ""},
 		{both, signedBy("root", send("rmq_sys_wheel_timer")), ""},
-		{both, signedBy("alice", send("rmq_sys_wheel_timer")), "User:alice has no permission to access Topic:rmq_sys_wheel_timer from 10.1.2.3, only super users send there."},
+		{both, signedBy("alice", send("rmq_sys_wheel_timer")),
+			"User:alice has no permission to access Topic:rmq_sys_wheel_timer from 10.1.2.3, only super users send there."},
 		{both, signedBy("alice", protocol.Command{Code: protocol.CodeGetBrokerConfig}), ""},
-		{both, signedBy("alice", protocol.Command{Code: protocol.CodeHeartBeat, Body: []byte("{")}), "parse authorization context error."},
+		{both, signedBy("alice", protocol.Command{Code: protocol.CodeHeartBeat, Body: []byte("{")}),
+			"parse authorization context error."},
 		{asked, signedBy("", send("T")), "Authorization failed. Please verify your access rights and try again."},
 		{asked, &protocol.Command{Code: protocol.CodeSendMessageV2, Fields: fields("b", "T", "AccessKey", "alice")}, ""},
 		{asked, &protocol.Command{Code: protocol.CodeSendMessage, Fields: fields("topic", "other")}, ""},
@@ -288,14 +301,16 @@ func TestPermissions(t *testing.T) {
 		{protocol.CodeSendReplyMessageV2, fields("b", "C_REPLY_TOPIC"), nil, ""},
 		{protocol.CodeSendReplyMessageV2, fields("topic", "C_REPLY_TOPIC"), nil, "Pub Topic:"},
 		{protocol.CodeSendReplyMessageV2, fields("b", "tenant_REPLY_TOPIC"), nil, "Pub Topic:tenant_REPLY_TOPIC"},
-		{protocol.CodeSendMessageV2, fields("b", "T", "i", "INNER_MULTI_DISPATCH\x01%LMQ%a,%LMQ%b"), nil, "Pub Topic:T; Pub Topic:%LMQ%a; Pub Topic:%LMQ%b"},
+		{protocol.CodeSendMessageV2, fields("b", "T", "i", "INNER_MULTI_DISPATCH\x01%LMQ%a,%LMQ%b"), nil,
+			"Pub Topic:T; Pub Topic:%LMQ%a; Pub Topic:%LMQ%b"},
 		{protocol.CodeSendMessage, fields("topic", "%RETRY%g", "properties", "INNER_MULTI_DISPATCH\x01%LMQ%a"), nil, "Sub Group:g"},
 		{protocol.CodeEndTransaction, nil, nil, ""},
 		{protocol.CodePullMessage, fields("consumerGroup", "g", "topic", "%RETRY%g_h"), nil, "Sub Group:g; Sub Group:g_h"},
 		{protocol.CodePopMessage, fields("consumerGroup", "g", "topic", "%RETRY%h+T"), nil, "Sub Group:g; Sub Group:h"},
 		{protocol.CodeGetRouteInfoByTopic, fields("topic", "C_REPLY_TOPIC"), nil, ""},
 		{protocol.CodeGetRouteInfoByTopic, fields("topic", protocol.TopicAutoCreate), nil, ""},
-		{protocol.CodeQueryAssignment, nil, body(&protocol.QueryAssignmentBody{ConsumerGroup: "g", Topic: "T"}), "Sub Group:g; Sub Topic:T"},
+		{protocol.CodeQueryAssignment, nil, body(&protocol.QueryAssignmentBody{ConsumerGroup: "g", Topic: "T"}),
+			"Sub Group:g; Sub Topic:T"},
 		{protocol.CodePullMessage, fields("consumerGroup", "g", "topic", "T"), nil, "Sub Group:g; Sub Topic:T"},
 		{protocol.CodeLitePullMessage, fields("consumerGroup", "g", "topic", "%RETRY%other"), nil, "Sub Group:g; Sub Group:other"},
 		{protocol.CodeAckMessage, fields("consumerGroup", "g", "topic", "%RETRY%g_T"), nil, "Sub Group:g; Sub Topic:T"},
@@ -304,7 +319,8 @@ func TestPermissions(t *testing.T) {
 		{protocol.CodeGetRouteInfoByTopic, fields("topic", "T"), nil, "Pub,Sub,Get Topic:T"},
 		{protocol.CodeQueryConsumerOffset, fields("consumerGroup", "g"), nil, "Sub,Get Group:g; Sub,Get Topic:"},
 		{protocol.CodeGetConsumeStats, fields("consumerGroup", "g", "topicList", "A;B;"), nil, "Get Group:g; Get Topic:A; Get Topic:B"},
-		{protocol.CodeQueryCorrectionOffset, fields("filterGroups", "a,b", "compareGroup", "c", "topic", "T"), nil, "Get Group:a; Get Group:b; Get Group:c; Get Topic:T"},
+		{protocol.CodeQueryCorrectionOffset, fields("filterGroups", "a,b", "compareGroup", "c", "topic", "T"), nil,
+			"Get Group:a; Get Group:b; Get Group:c; Get Topic:T"},
 		{protocol.CodeUnregisterClient, fields("producerGroup", "p"), nil, ""},
 		{protocol.CodeAuthListUser, nil, nil, "Get Cluster:C"},
 		{protocol.CodeUpdateBrokerConfig, nil, nil, "Update Cluster:C"},
@@ -312,12 +328,16 @@ func TestPermissions(t *testing.T) {
 		{protocol.CodeHeartBeat, nil, body(&protocol.HeartbeatData{ConsumerDataSet: []protocol.ConsumerData{
 			{GroupName: "g", SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "T"}, {Topic: "%RETRY%g"}}},
 		}}), "Sub Group:g; Sub Topic:T; Sub Group:g"},
-		{protocol.CodeUnlockBatchMQ, nil, body(&protocol.LockBatchBody{ConsumerGroup: "g", MQSet: []protocol.MessageQueue{{Topic: "T"}}}), "Sub Group:g; Sub Topic:T"},
-		{protocol.CodeBatchAckMessage, nil, body(&protocol.BatchAckBody{Acks: []protocol.BatchAck{{ConsumerGroup: "g", Topic: "T"}}}), "Sub Group:g; Sub Topic:T"},
-		{protocol.CodeUpdateAndCreateTopicList, nil, body(&protocol.TopicConfigList{TopicConfigList: []protocol.TopicConfig{{TopicName: "T"}}}), "Create Topic:T"},
+		{protocol.CodeUnlockBatchMQ, nil,
+			body(&protocol.LockBatchBody{ConsumerGroup: "g", MQSet: []protocol.MessageQueue{{Topic: "T"}}}), "Sub Group:g; Sub Topic:T"},
+		{protocol.CodeBatchAckMessage, nil,
+			body(&protocol.BatchAckBody{Acks: []protocol.BatchAck{{ConsumerGroup: "g", Topic: "T"}}}), "Sub Group:g; Sub Topic:T"},
+		{protocol.CodeUpdateAndCreateTopicList, nil,
+			body(&protocol.TopicConfigList{TopicConfigList: []protocol.TopicConfig{{TopicName: "T"}}}), "Create Topic:T"},
 		{protocol.CodeUpdateAndCreateSubscriptionGroup, nil, body(&protocol.SubscriptionGroupConfig{GroupName: "g"}), "Create Group:g"},
 		{protocol.CodeUpdateAndCreateSubscriptionGroupList, nil,
-			body(&protocol.SubscriptionGroupList{GroupConfigList: []protocol.SubscriptionGroupConfig{{GroupName: "g"}}}), "Create Group:g"},
+			body(&protocol.SubscriptionGroupList{GroupConfigList: []protocol.SubscriptionGroupConfig{{GroupName: "g"}}}),
+			"Create Group:g"},
 	} {
 		required, err := appendPermissions(nil, &protocol.Command{Code: tt.code, Fields: tt.fields, Body: tt.body}, "C")
 		var got []string
@@ -340,13 +360,16 @@ func TestPermissions(t *testing.T) {
 func TestChanges(t *testing.T) {
 	t.Parallel()
 	u := openUsers(t)
-	must(t, u.Create(protocol.UserInfo{Username: "a", Password: "1", UserType: "normal"}), u.Create(protocol.UserInfo{Username: "b", Password: "1", UserType: "SUPER"}),
+	must(t, u.Create(protocol.UserInfo{Username: "a", Password: "1", UserType: "normal"}),
+		u.Create(protocol.UserInfo{Username: "b", Password: "1", UserType: "SUPER"}),
 		u.Update(protocol.UserInfo{Username: "a", Password: "2"}),
-		u.Grant("User:a", policies("allow sub,PUB topic:T", "Allow Sub Group:g* 10.0.0.1")), u.Grant("User:a", policies("Deny All Topic:T", "default", "Allow Get *")),
+		u.Grant("User:a", policies("allow sub,PUB topic:T", "Allow Sub Group:g* 10.0.0.1")), u.Grant("User:a",
+			policies("Deny All Topic:T", "default", "Allow Get *")),
 		u.Grant("User:b", policies("Allow Pub Topic:*")), u.Revoke("User:b", "", ""), u.Revoke("User:a", "Custom", "Group:g*"))
 	want := []Account{
 		{protocol.UserInfo{Username: "a", Password: "2", UserType: "Normal", UserStatus: "enable"}, []protocol.PolicyInfo{
-			{PolicyType: "Custom", Entries: []protocol.PolicyEntryInfo{entry("Deny All Topic:T")}}, {PolicyType: "Default", Entries: []protocol.PolicyEntryInfo{entry("Allow Get *")}},
+			{PolicyType: "Custom", Entries: []protocol.PolicyEntryInfo{entry("Deny All Topic:T")}}, {PolicyType: "Default",
+				Entries: []protocol.PolicyEntryInfo{entry("Allow Get *")}},
 		}},
 		{protocol.UserInfo{Username: "b", Password: "1", UserType: "Super", UserStatus: "enable"}, nil},
 	}
@@ -367,7 +390,8 @@ func TestChanges(t *testing.T) {
 	if others, err := os.ReadDir(filepath.Dir(u.path)); err != nil || len(others) != 2 {
 		t.Errorf("files left over: %v, %v", others, err)
 	}
-	if lists := u.ACLs("r:a", "Topic"); len(lists) != 1 || len(lists[0].Policies) != 1 || len(u.ACLs("", "Group")) != 0 || len(u.ACLs("b", "")) != 0 || len(u.ACLs("", "User")) != 0 {
+	if lists := u.ACLs("r:a", "Topic"); len(lists) != 1 || len(lists[0].Policies) != 1 || len(u.ACLs("", "Group")) != 0 ||
+		len(u.ACLs("b", "")) != 0 || len(u.ACLs("", "User")) != 0 {
 		t.Errorf("lists %+v", lists)
 	}
 	for want, err := range map[string]error{
@@ -420,8 +444,10 @@ func TestSettings(t *testing.T) {
 	t.Parallel()
 	const java = "org.apache.rocketmq.auth.authentication."
 	for want, s := range map[string]Settings{
-		"": {AuthenticationProvider: java + "provider.DefaultAuthenticationProvider", AuthenticationMetadata: java + "provider.LocalAuthenticationMetadataProvider",
-			AuthenticationStrategy: java + "strategy.StatefulAuthenticationStrategy", AuthorizationMetadata: "org.apache.rocketmq.proxy.auth.ProxyAuthorizationMetadataProvider"},
+		"": {AuthenticationProvider: java + "provider.DefaultAuthenticationProvider",
+			AuthenticationMetadata: java + "provider.LocalAuthenticationMetadataProvider",
+			AuthenticationStrategy: java + "strategy.StatefulAuthenticationStrategy",
+			AuthorizationMetadata:  "org.apache.rocketmq.proxy.auth.ProxyAuthorizationMetadataProvider"},
 		"authenticationStrategy is com.example.Own":  {AuthenticationStrategy: "com.example.Own"},
 		"initAuthenticationUser cannot be used":      {InitUser: `{"username":"u"}`},
 		"innerClientAuthenticationCredentials canno": {NodeSettings: NodeSettings{InnerClient: `accessKey`}},
@@ -437,12 +463,19 @@ func TestCreateInitial(t *testing.T) {
 	t.Parallel()
 	u := openUsers(t)
 	home := t.TempDir()
-	must(t, os.MkdirAll(filepath.Join(home, "conf", "acl"), 0o755), os.WriteFile(filepath.Join(home, "conf", "plain_acl.yml"), []byte(`
+	must(t, os.MkdirAll(filepath.Join(home, "conf", "acl"), 0o755),
+		os.WriteFile(filepath.Join(home, "conf", "plain_acl.yml"), []byte(`
 globalWhiteRemoteAddresses: [10.0.0.1]
 accounts:
   - {accessKey: old, secretKey: "12345678", whiteRemoteAddress: "", admin: false, defaultTopicPerm: DENY, defaultGroupPerm: SUB, topicPerms: [a=DENY, b=PUB|SUB], groupPerms: [g=SUB]}
-`), 0o644), os.WriteFile(filepath.Join(home, "conf", "acl", "more.yml"), []byte("accounts:\n- {accessKey: chief, secretKey: abc, admin: true}\n- {accessKey: root, secretKey: other}\n- {accessKey: 0042, secretKey: 01234567}\n"), 0o644))
-	s := &Settings{InitUser: `{'username':'root',"password":1234}`, NodeSettings: NodeSettings{InnerClient: `{accessKey:"inner","secretKey":"hush"}`}, Migrate: true} // as Java reads them
+`), 0o644), os.WriteFile(filepath.Join(home, "conf", "acl", "more.yml"),
+			[]byte("accounts:\n- {accessKey: chief, secretKey: abc, admin: true}\n- {accessKey: root, secretKey: other}\n"+
+				"- {accessKey: 0042, secretKey: 01234567}\n"), 0o644))
+	// as Java reads them
+	s := &Settings{
+		InitUser:     `{'username':'root',"password":1234}`,
+		NodeSettings: NodeSettings{InnerClient: `{accessKey:"inner","secretKey":"hush"}`}, Migrate: true,
+	}
 	for range 2 {
 		must(t, u.CreateInitial(s, home))
 	}
@@ -450,11 +483,13 @@ accounts:
 	for _, user := range u.List("") {
 		got = append(got, user.Username+" "+user.Password+" "+user.UserType)
 	}
-	if want := []string{"0042 01234567 Normal", "chief abc Super", "inner hush Super", "old 12345678 Normal", "root 1234 Super"}; !slices.Equal(got, want) {
+	if want := []string{"0042 01234567 Normal", "chief abc Super", "inner hush Super", "old 12345678 Normal",
+		"root 1234 Super"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 	want := []protocol.PolicyInfo{
-		{PolicyType: "Custom", Entries: []protocol.PolicyEntryInfo{entry("Deny All Topic:a"), entry("Allow Pub,Sub Topic:b"), entry("Allow Sub Group:g")}},
+		{PolicyType: "Custom",
+			Entries: []protocol.PolicyEntryInfo{entry("Deny All Topic:a"), entry("Allow Pub,Sub Topic:b"), entry("Allow Sub Group:g")}},
 		{PolicyType: "Default", Entries: []protocol.PolicyEntryInfo{entry("Deny All Topic:*"), entry("Allow Sub Group:*")}},
 	}
 	if diff := cmp.Diff(want, u.Find("old").Policies); diff != "" {

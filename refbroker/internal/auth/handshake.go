@@ -48,8 +48,9 @@ const (
 	ErrNoCredentials = Error("the other node authenticates, but this one has no innerClientAuthenticationCredentials: " +
 		"set the same ones on all nodes")
 	// ErrUnauthenticated means that the peer does not take part in the handshake.
-	ErrUnauthenticated = Error("the other node does not authenticate: set the same innerClientAuthenticationCredentials on all nodes; " +
-		"if a broker is Java's, set allowUnauthenticatedNodes=true on all brokers of its name")
+	ErrUnauthenticated = Error(
+		"the other node does not authenticate: set the same innerClientAuthenticationCredentials on all nodes; " +
+			"if a broker is Java's, set allowUnauthenticatedNodes=true on all brokers of its name")
 	// ErrWrongCredentials means that a proof was wrong.
 	ErrWrongCredentials = Error("the other node has different innerClientAuthenticationCredentials: set the same ones on all nodes")
 )

@@ -13,13 +13,16 @@ import (
 func TestUserLimit(t *testing.T) {
 	t.Parallel()
 	var users Users
-	if err := errors.Join(users.Load(filepath.Join(t.TempDir(), "users.json")), users.Create(protocol.UserInfo{Username: "a", Password: "p"})); err != nil {
+	if err := errors.Join(users.Load(filepath.Join(t.TempDir(), "users.json")),
+		users.Create(protocol.UserInfo{Username: "a", Password: "p"})); err != nil {
 		t.Fatal(err)
 	}
 	const size = budget.MinLimit
 	budget.Settings{MaxRequestMemory: size}.BoundTables(&users.Memory)
 	long := strings.Repeat("x", size)
-	policies := []protocol.PolicyInfo{{Entries: []protocol.PolicyEntryInfo{{Resource: "Topic:" + long[:size/2], Actions: []string{"Pub"}, Decision: allow}}}}
+	policies := []protocol.PolicyInfo{
+		{Entries: []protocol.PolicyEntryInfo{{Resource: "Topic:" + long[:size/2], Actions: []string{"Pub"}, Decision: allow}}},
+	}
 	for what, err := range map[string]error{
 		"create": users.Create(protocol.UserInfo{Username: "b", Password: long}),
 		"update": users.Update(protocol.UserInfo{Username: "a", Password: long}),

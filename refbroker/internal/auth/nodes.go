@@ -12,7 +12,8 @@ import (
 
 // NodeSettings say how the nodes of a cluster authenticate to each other. Every kind of node has them.
 type NodeSettings struct {
-	InnerClient string `conf:"innerClientAuthenticationCredentials"` // JSON with accessKey and secretKey of a superuser, for requests between nodes
+	// JSON with accessKey and secretKey of a superuser, for requests between nodes
+	InnerClient string `conf:"innerClientAuthenticationCredentials"`
 	// AllowUnauthenticatedNodes turns off the authentication that Java's nodes lack: that of replication, and of
 	// changes at name servers, controllers and containers. Java does not have this setting.
 	AllowUnauthenticatedNodes bool `conf:"allowUnauthenticatedNodes"`
@@ -37,7 +38,12 @@ func (s *NodeSettings) Credentials() (*protocol.Credentials, error) {
 	if err != nil || protocol.IsBlank(inner.AccessKey) || protocol.IsBlank(inner.SecretKey) {
 		return nil, errors.New(`innerClientAuthenticationCredentials cannot be used, want {"accessKey":"…","secretKey":"…"}`)
 	}
-	return &protocol.Credentials{AccessKey: inner.AccessKey, SecretKey: inner.SecretKey, SecurityToken: inner.SecurityToken, Bound: true}, nil
+	return &protocol.Credentials{
+		AccessKey:     inner.AccessKey,
+		SecretKey:     inner.SecretKey,
+		SecurityToken: inner.SecurityToken,
+		Bound:         true,
+	}, nil
 }
 
 // NodeGate admits only peers that know this node's credentials. It checks the signatures of remoting requests, and

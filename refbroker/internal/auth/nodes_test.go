@@ -17,7 +17,9 @@ import (
 
 func nodeGate(t testing.TB, secret string, allow bool, log io.Writer) *NodeGate {
 	t.Helper()
-	settings := NodeSettings{InnerClient: fmt.Sprintf(`{"accessKey":"node","secretKey":%q}`, secret), AllowUnauthenticatedNodes: allow}
+	settings := NodeSettings{
+		InnerClient: fmt.Sprintf(`{"accessKey":"node","secretKey":%q}`, secret), AllowUnauthenticatedNodes: allow,
+	}
 	g, err := NewNodeGate(settings, slog.New(slog.NewTextHandler(log, nil)))
 	if err != nil {
 		t.Fatal(err)

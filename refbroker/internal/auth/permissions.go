@@ -79,7 +79,8 @@ func (n *Permission) needsLiteral() bool {
 	if n.actions&(actGet|actPub) != 0 {
 		return false
 	}
-	return (n.kind == topicKind && isInternalTopic(n.name)) || (n.kind == groupKind && strings.HasPrefix(n.name, protocol.PrefixSystemGroup))
+	return (n.kind == topicKind && isInternalTopic(n.name)) ||
+		(n.kind == groupKind && strings.HasPrefix(n.name, protocol.PrefixSystemGroup))
 }
 
 func (n *Permission) resource() string { return kinds[n.kind] + ":" + n.name }
@@ -103,7 +104,8 @@ func permissionOn(k kind, name string, a action) Permission {
 // topic of the group a_b.
 func permissionOnPopped(name string, a action, group string) Permission {
 	rest, isRetry := strings.CutPrefix(name, protocol.PrefixRetry)
-	if topic, own := strings.CutPrefix(rest, group); isRetry && own && group != "" && len(topic) > 1 && (topic[0] == '_' || topic[0] == '+') {
+	if topic, own := strings.CutPrefix(rest, group); isRetry && own && group != "" && len(topic) > 1 &&
+		(topic[0] == '_' || topic[0] == '+') {
 		return Permission{topicKind, topic[1:], a}
 	}
 	return permissionOn(topicKind, name, a)
@@ -170,56 +172,61 @@ func requires(a action, fields ...resourceField) requestRule { return requestRul
 // DefaultAuthorizationContextBuilder, and some that do not. Requests whose body names the resources are in
 // bodyPermissions. All other requests are allowed to every authenticated user.
 var requestRules = map[protocol.RequestCode]requestRule{
-	protocol.CodeSendMessage:                     requires(actPub, topicField, lmqFieldV1),
-	protocol.CodeSendMessageV2:                   requires(actPub, resourceField{"b", topicKind, required}, lmqFieldV2),
-	protocol.CodeSendBatchMessage:                requires(actPub, resourceField{"b", topicKind, required}, lmqFieldV2),
-	protocol.CodeSendReplyMessage:                requires(actPub, resourceField{"topic", topicKind, replyTopic}, lmqFieldV1), // Java checks neither reply code
-	protocol.CodeSendReplyMessageV2:              requires(actPub, resourceField{"b", topicKind, replyTopic}, lmqFieldV2),
-	protocol.CodeRecallMessage:                   requires(actPub, topicField),
-	protocol.CodeEndTransaction:                  requires(actPub, resourceField{"topic", topicKind, halfTopic}),
-	protocol.CodeGetRouteInfoByTopic:             requires(actPub|actSub|actGet, resourceField{"topic", topicKind, routeTopic}),
-	protocol.CodePullMessage:                     requires(actSub, consumerGroupField, topicField),
-	protocol.CodeLitePullMessage:                 requires(actSub, consumerGroupField, topicField), // Java does not check it
-	protocol.CodePopMessage:                      requires(actSub, consumerGroupField, topicField),
-	protocol.CodePeekMessage:                     requires(actSub, consumerGroupField, topicField),
-	protocol.CodeCancelPop:                       requires(actSub, consumerGroupField, topicField),
-	protocol.CodeNotification:                    requires(actSub, consumerGroupField, topicField),
-	protocol.CodeAckMessage:                      requires(actSub, consumerGroupField, poppedTopicField),
-	protocol.CodeChangeMessageInvisibleTime:      requires(actSub, consumerGroupField, poppedTopicField),
-	protocol.CodePollingInfo:                     requires(actGet, consumerGroupField, topicField),
-	protocol.CodeConsumerSendMsgBack:             requires(actSub, groupField),
-	protocol.CodeUnregisterClient:                requires(actSub, resourceField{"consumerGroup", groupKind, optional}),
-	protocol.CodeGetConsumerListByGroup:          requires(actSub|actGet, consumerGroupField),
-	protocol.CodeQueryConsumerOffset:             requires(actSub|actGet, consumerGroupField, topicField),
-	protocol.CodeUpdateConsumerOffset:            requires(actSub|actUpdate, consumerGroupField, topicField),
-	protocol.CodeQueryMessage:                    requires(actSub|actGet, topicField),
-	protocol.CodeViewMessageByID:                 requires(actGet, optionalTopicField),
-	protocol.CodeConsumeMessageDirectly:          requires(actSub, consumerGroupField, optionalTopicField),
-	protocol.CodeSearchOffsetByTimestamp:         requires(actGet, topicField),
-	protocol.CodeGetMaxOffset:                    requires(actGet, topicField),
-	protocol.CodeGetMinOffset:                    requires(actGet, topicField),
-	protocol.CodeGetEarliestMsgStoreTime:         requires(actGet, topicField),
-	protocol.CodeUpdateAndCreateTopic:            requires(actCreate, topicField),
-	protocol.CodeDeleteTopicInBroker:             requires(actDelete, topicField),
-	protocol.CodeGetTopicConfig:                  requires(actGet, topicField),
-	protocol.CodeGetTopicStatsInfo:               requires(actGet, topicField),
-	protocol.CodeQueryTopicConsumeByWho:          requires(actGet, topicField),
-	protocol.CodeCheckRocksDBCQWriteProgress:     requires(actGet, topicField),
-	protocol.CodeResumeCheckHalfMessage:          requires(actUpdate, optionalTopicField),
-	protocol.CodeDeleteSubscriptionGroup:         requires(actDelete, resourceField{"groupName", groupKind, required}),
-	protocol.CodeGetSubscriptionGroupConfig:      requires(actGet, groupField),
-	protocol.CodeQueryTopicsByConsumer:           requires(actGet, groupField),
-	protocol.CodeGetConsumerConnectionList:       requires(actGet, consumerGroupField),
-	protocol.CodeGetConsumerRunningInfo:          requires(actGet, consumerGroupField),
-	protocol.CodeGetConsumeStats:                 requires(actGet, consumerGroupField, optionalTopicField, resourceField{"topicList", topicKind, semicolonList}),
-	protocol.CodeQueryConsumeTimeSpan:            requires(actGet, topicField, groupField),
-	protocol.CodeQuerySubscriptionByConsumer:     requires(actGet, groupField, optionalTopicField),
-	protocol.CodeQueryConsumeQueue:               requires(actGet, optionalTopicField, resourceField{"consumerGroup", groupKind, optional}),
-	protocol.CodeQueryCorrectionOffset:           requires(actGet, resourceField{"filterGroups", groupKind, commaList}, resourceField{"compareGroup", groupKind, required}, topicField),
+	protocol.CodeSendMessage:      requires(actPub, topicField, lmqFieldV1),
+	protocol.CodeSendMessageV2:    requires(actPub, resourceField{"b", topicKind, required}, lmqFieldV2),
+	protocol.CodeSendBatchMessage: requires(actPub, resourceField{"b", topicKind, required}, lmqFieldV2),
+	// Java checks neither reply code
+	protocol.CodeSendReplyMessage:            requires(actPub, resourceField{"topic", topicKind, replyTopic}, lmqFieldV1),
+	protocol.CodeSendReplyMessageV2:          requires(actPub, resourceField{"b", topicKind, replyTopic}, lmqFieldV2),
+	protocol.CodeRecallMessage:               requires(actPub, topicField),
+	protocol.CodeEndTransaction:              requires(actPub, resourceField{"topic", topicKind, halfTopic}),
+	protocol.CodeGetRouteInfoByTopic:         requires(actPub|actSub|actGet, resourceField{"topic", topicKind, routeTopic}),
+	protocol.CodePullMessage:                 requires(actSub, consumerGroupField, topicField),
+	protocol.CodeLitePullMessage:             requires(actSub, consumerGroupField, topicField), // Java does not check it
+	protocol.CodePopMessage:                  requires(actSub, consumerGroupField, topicField),
+	protocol.CodePeekMessage:                 requires(actSub, consumerGroupField, topicField),
+	protocol.CodeCancelPop:                   requires(actSub, consumerGroupField, topicField),
+	protocol.CodeNotification:                requires(actSub, consumerGroupField, topicField),
+	protocol.CodeAckMessage:                  requires(actSub, consumerGroupField, poppedTopicField),
+	protocol.CodeChangeMessageInvisibleTime:  requires(actSub, consumerGroupField, poppedTopicField),
+	protocol.CodePollingInfo:                 requires(actGet, consumerGroupField, topicField),
+	protocol.CodeConsumerSendMsgBack:         requires(actSub, groupField),
+	protocol.CodeUnregisterClient:            requires(actSub, resourceField{"consumerGroup", groupKind, optional}),
+	protocol.CodeGetConsumerListByGroup:      requires(actSub|actGet, consumerGroupField),
+	protocol.CodeQueryConsumerOffset:         requires(actSub|actGet, consumerGroupField, topicField),
+	protocol.CodeUpdateConsumerOffset:        requires(actSub|actUpdate, consumerGroupField, topicField),
+	protocol.CodeQueryMessage:                requires(actSub|actGet, topicField),
+	protocol.CodeViewMessageByID:             requires(actGet, optionalTopicField),
+	protocol.CodeConsumeMessageDirectly:      requires(actSub, consumerGroupField, optionalTopicField),
+	protocol.CodeSearchOffsetByTimestamp:     requires(actGet, topicField),
+	protocol.CodeGetMaxOffset:                requires(actGet, topicField),
+	protocol.CodeGetMinOffset:                requires(actGet, topicField),
+	protocol.CodeGetEarliestMsgStoreTime:     requires(actGet, topicField),
+	protocol.CodeUpdateAndCreateTopic:        requires(actCreate, topicField),
+	protocol.CodeDeleteTopicInBroker:         requires(actDelete, topicField),
+	protocol.CodeGetTopicConfig:              requires(actGet, topicField),
+	protocol.CodeGetTopicStatsInfo:           requires(actGet, topicField),
+	protocol.CodeQueryTopicConsumeByWho:      requires(actGet, topicField),
+	protocol.CodeCheckRocksDBCQWriteProgress: requires(actGet, topicField),
+	protocol.CodeResumeCheckHalfMessage:      requires(actUpdate, optionalTopicField),
+	protocol.CodeDeleteSubscriptionGroup:     requires(actDelete, resourceField{"groupName", groupKind, required}),
+	protocol.CodeGetSubscriptionGroupConfig:  requires(actGet, groupField),
+	protocol.CodeQueryTopicsByConsumer:       requires(actGet, groupField),
+	protocol.CodeGetConsumerConnectionList:   requires(actGet, consumerGroupField),
+	protocol.CodeGetConsumerRunningInfo:      requires(actGet, consumerGroupField),
+	protocol.CodeGetConsumeStats: requires(actGet, consumerGroupField, optionalTopicField,
+		resourceField{"topicList", topicKind, semicolonList}),
+	protocol.CodeQueryConsumeTimeSpan:        requires(actGet, topicField, groupField),
+	protocol.CodeQuerySubscriptionByConsumer: requires(actGet, groupField, optionalTopicField),
+	protocol.CodeQueryConsumeQueue: requires(actGet, optionalTopicField,
+		resourceField{"consumerGroup", groupKind, optional}),
+	protocol.CodeQueryCorrectionOffset: requires(actGet, resourceField{"filterGroups", groupKind, commaList},
+		resourceField{"compareGroup", groupKind, required}, topicField),
 	protocol.CodeInvokeBrokerToGetConsumerStatus: requires(actGet, topicField, groupField),
 	protocol.CodeInvokeBrokerToResetOffset:       requires(actUpdate, groupField, topicField),
 	protocol.CodeUpdateAndGetGroupForbidden:      requires(actUpdate, groupField, topicField),
-	protocol.CodeCloneGroupOffset:                requires(actUpdate, resourceField{"destGroup", groupKind, required}, optionalTopicField),
+	protocol.CodeCloneGroupOffset: requires(actUpdate, resourceField{"destGroup", groupKind, required},
+		optionalTopicField),
 
 	protocol.CodeGetProducerConnectionList: requires(actGet),
 	protocol.CodeGetAllProducerInfo:        requires(actGet),

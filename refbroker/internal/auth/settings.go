@@ -41,14 +41,20 @@ func (s *Settings) Check() error {
 	}{
 		{"authenticationProvider", s.AuthenticationProvider, []string{"auth.authentication.provider.DefaultAuthenticationProvider"}},
 		{"authenticationMetadataProvider", s.AuthenticationMetadata,
-			[]string{"auth.authentication.provider.LocalAuthenticationMetadataProvider", "proxy.auth.ProxyAuthenticationMetadataProvider"}},
+			[]string{
+				"auth.authentication.provider.LocalAuthenticationMetadataProvider", "proxy.auth.ProxyAuthenticationMetadataProvider",
+			}},
 		{"authenticationStrategy", s.AuthenticationStrategy,
-			[]string{"auth.authentication.strategy.StatelessAuthenticationStrategy", "auth.authentication.strategy.StatefulAuthenticationStrategy"}},
+			[]string{
+				"auth.authentication.strategy.StatelessAuthenticationStrategy", "auth.authentication.strategy.StatefulAuthenticationStrategy",
+			}},
 		{"authorizationProvider", s.AuthorizationProvider, []string{"auth.authorization.provider.DefaultAuthorizationProvider"}},
 		{"authorizationMetadataProvider", s.AuthorizationMetadata,
 			[]string{"auth.authorization.provider.LocalAuthorizationMetadataProvider", "proxy.auth.ProxyAuthorizationMetadataProvider"}},
 		{"authorizationStrategy", s.AuthorizationStrategy,
-			[]string{"auth.authorization.strategy.StatelessAuthorizationStrategy", "auth.authorization.strategy.StatefulAuthorizationStrategy"}},
+			[]string{
+				"auth.authorization.strategy.StatelessAuthorizationStrategy", "auth.authorization.strategy.StatefulAuthorizationStrategy",
+			}},
 	} {
 		name, known := strings.CutPrefix(class.value, java)
 		if class.value != "" && !(known && slices.Contains(class.known, name)) {
@@ -72,7 +78,8 @@ func (s *Settings) initUser() (*protocol.UserInfo, error) {
 		return nil, nil
 	}
 	var info protocol.UserInfo
-	if err := protocol.Unmarshal([]byte(s.InitUser), &info); err != nil || protocol.IsBlank(info.Username) || protocol.IsBlank(info.Password) {
+	if err := protocol.Unmarshal([]byte(s.InitUser), &info); err != nil || protocol.IsBlank(info.Username) ||
+		protocol.IsBlank(info.Password) {
 		return nil, fmt.Errorf(`initAuthenticationUser cannot be used, want {"username":"…","password":"…"}`)
 	}
 	info.UserType = superType

@@ -95,7 +95,8 @@ func (u *Users) Load(path string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("the users in %s cannot be read: %w; fix the file, or remove it and its .bak to start without users", path, err)
+		return fmt.Errorf("the users in %s cannot be read: %w; fix the file, or remove it and its .bak to start without users", path,
+			err)
 	}
 	u.current.Store(&all)
 	u.Memory.Set(tableSize(all))
@@ -201,7 +202,10 @@ func (u *Users) create(info protocol.UserInfo, policies []protocol.PolicyInfo) e
 		if old != nil {
 			return nil, reject("The user is existed")
 		}
-		a := &Account{UserInfo: protocol.UserInfo{Username: info.Username, UserType: normalType, UserStatus: enabled}, Policies: policies}
+		a := &Account{
+			UserInfo: protocol.UserInfo{Username: info.Username, UserType: normalType, UserStatus: enabled},
+			Policies: policies,
+		}
 		return a, a.set(info)
 	})
 }
@@ -222,7 +226,8 @@ func (a *Account) set(info protocol.UserInfo) error {
 	if !protocol.IsBlank(info.Password) {
 		a.Password = info.Password
 	}
-	return errors.Join(setEnum(&a.UserType, info.UserType, superType, normalType), setEnum(&a.UserStatus, info.UserStatus, enabled, disabled))
+	return errors.Join(setEnum(&a.UserType, info.UserType, superType, normalType),
+		setEnum(&a.UserStatus, info.UserStatus, enabled, disabled))
 }
 
 // setEnum sets *word to the known value that equals next, ignoring case. A blank next changes nothing.
@@ -300,7 +305,8 @@ func mergePolicies(old, more []protocol.PolicyInfo) ([]protocol.PolicyInfo, erro
 				return nil, reject("%s has an unknown action.", strings.Join(p.Entries[i].Actions, ","))
 			}
 			// Java's brokers accept these, as a name that matches nothing, or as a shorter prefix than intended.
-			if given := p.Entries[i].Resource; strings.Contains(strings.TrimSuffix(given, "*"), "*") || (r.pattern == literal && r.name == "") {
+			if given := p.Entries[i].Resource; strings.Contains(strings.TrimSuffix(given, "*"), "*") ||
+				(r.pattern == literal && r.name == "") {
 				return nil, reject("%s is not a resource: want a name, or a prefix with one * at its end.", given)
 			}
 			if at := entryOf(own, entry.Resource); at >= 0 {

@@ -55,7 +55,8 @@ func TestAccess(t *testing.T) {
 	root.MustCall(protocol.CodeAuthCreateUser, fields("username", "alice"), user)
 	refused(alice, protocol.RespNoPermission, "User:alice has no permission to access Topic:T from 127.0.0.1, no matched policies.")
 	list := &protocol.ACLInfo{Subject: "User:alice", Policies: []protocol.PolicyInfo{{Entries: []protocol.PolicyEntryInfo{
-		{Resource: "Topic:T", Actions: []string{"Pub", "Get"}, Decision: "Allow"}, {Resource: "Cluster:*", Actions: []string{"All"}, Decision: "Allow"},
+		{Resource: "Topic:T", Actions: []string{"Pub", "Get"}, Decision: "Allow"}, {Resource: "Cluster:*",
+			Actions: []string{"All"}, Decision: "Allow"},
 		{Resource: "Group:g", Actions: []string{"Sub"}, Decision: "Allow"},
 	}}}}
 	root.MustCall(protocol.CodeAuthCreateACL, fields("subject", "User:alice"), list)
@@ -74,7 +75,8 @@ func TestAccess(t *testing.T) {
 	}
 	const withheld = "User:alice has no permission to access Topic:Other from 127.0.0.1, no matched policies."
 	vip := fmt.Sprintf("127.0.0.1:%d", p.b.listen.Port()-2)
-	if a, err := p.Conn.Invoke(t.Context(), vip, &protocol.Command{Code: protocol.CodeGetBrokerRuntimeInfo}); err != nil || a.Status != protocol.RespNoPermission {
+	if a, err := p.Conn.Invoke(t.Context(), vip, &protocol.Command{Code: protocol.CodeGetBrokerRuntimeInfo}); err != nil ||
+		a.Status != protocol.RespNoPermission {
 		t.Errorf("the other port: %+v, %v", a, err)
 	}
 	for _, tt := range []struct {
@@ -85,38 +87,51 @@ func TestAccess(t *testing.T) {
 		want protocol.ResponseCode
 		said string
 	}{
-		{alice, protocol.CodeAuthGetUser, fields("username", "alice"), nil, 0, `{"userStatus":"enable","userType":"Normal","username":"alice"}`},
-		{root, protocol.CodeAuthGetUser, fields("username", "alice"), nil, 0, `{"password":"alice-secret","userStatus":"enable","userType":"Normal","username":"alice"}`},
+		{alice, protocol.CodeAuthGetUser, fields("username", "alice"), nil, 0,
+			`{"userStatus":"enable","userType":"Normal","username":"alice"}`},
+		{root, protocol.CodeAuthGetUser, fields("username", "alice"), nil, 0,
+			`{"password":"alice-secret","userStatus":"enable","userType":"Normal","username":"alice"}`},
 		{alice, protocol.CodeAuthGetUser, fields("username", "nobody"), nil, 0, ""},
 		{alice, protocol.CodeAuthGetUser, nil, nil, protocol.RespInvalidParameter, "The username is blank"},
-		{alice, protocol.CodeAuthListUser, fields("filter", "o"), nil, 0, `[{"userStatus":"enable","userType":"Super","username":"node"},{"userStatus"`},
+		{alice, protocol.CodeAuthListUser, fields("filter", "o"), nil, 0,
+			`[{"userStatus":"enable","userType":"Super","username":"node"},{"userStatus"`},
 		{root, protocol.CodeAuthListUser, fields("filter", "node"), nil, 0, `[{"password":"node-secret",`},
 		{alice, protocol.CodeAuthListUser, fields("filter", "x"), nil, 0, ""},
-		{alice, protocol.CodeAuthGetACL, fields("subject", "User:alice"), nil, 0, `{"policies":[{"entries":[{"actions":["Pub","Get"],"decision":"Allow","resource":"Topic:T"},`},
+		{alice, protocol.CodeAuthGetACL, fields("subject", "User:alice"), nil, 0,
+			`{"policies":[{"entries":[{"actions":["Pub","Get"],"decision":"Allow","resource":"Topic:T"},`},
 		{alice, protocol.CodeAuthGetACL, fields("subject", "User:root"), nil, 0, ""},
 		{alice, protocol.CodeAuthListACL, fields("resourceFilter", "T"), nil, 0, `"subject":"User:alice"}]`},
-		{alice, protocol.CodeAuthCreateUser, fields("username", "bob"), &protocol.UserInfo{Password: "b", UserType: "Super"}, protocol.RespSystemError, "The super user can only be create by super user"},
-		{alice, protocol.CodeAuthUpdateUser, fields("username", "root"), user, protocol.RespNoPermission, "The super user can only be update by super user"},
-		{alice, protocol.CodeAuthDeleteUser, fields("username", "root"), nil, protocol.RespNoPermission, "The super user can only be update by super user"},
+		{alice, protocol.CodeAuthCreateUser, fields("username", "bob"), &protocol.UserInfo{Password: "b", UserType: "Super"},
+			protocol.RespSystemError, "The super user can only be create by super user"},
+		{alice, protocol.CodeAuthUpdateUser, fields("username", "root"), user, protocol.RespNoPermission,
+			"The super user can only be update by super user"},
+		{alice, protocol.CodeAuthDeleteUser, fields("username", "root"), nil, protocol.RespNoPermission,
+			"The super user can only be update by super user"},
 		{alice, protocol.CodeViewMessageByID, fields("offset", place(own.MsgID)), nil, 0, "m"},
 		{alice, protocol.CodeViewMessageByID, fields("offset", place(others.MsgID)), nil, protocol.RespNoPermission, withheld},
 		{alice, protocol.CodeConsumerSendMsgBack, fields("group", "g", "offset", place(own.MsgID), "delayLevel", "1"), nil, 0, ""},
-		{alice, protocol.CodeConsumerSendMsgBack, fields("group", "g", "offset", place(others.MsgID), "delayLevel", "1"), nil, protocol.RespNoPermission, withheld},
-		{alice, protocol.CodeConsumeMessageDirectly, fields("consumerGroup", "g", "clientId", "c", "msgId", own.MsgID), nil, protocol.RespSystemError, "not online"},
-		{alice, protocol.CodeConsumeMessageDirectly, fields("consumerGroup", "g", "clientId", "c", "msgId", others.MsgID), nil, protocol.RespNoPermission, withheld},
+		{alice, protocol.CodeConsumerSendMsgBack, fields("group", "g", "offset", place(others.MsgID), "delayLevel", "1"), nil,
+			protocol.RespNoPermission, withheld},
+		{alice, protocol.CodeConsumeMessageDirectly, fields("consumerGroup", "g", "clientId", "c", "msgId", own.MsgID), nil,
+			protocol.RespSystemError, "not online"},
+		{alice, protocol.CodeConsumeMessageDirectly, fields("consumerGroup", "g", "clientId", "c", "msgId", others.MsgID),
+			nil, protocol.RespNoPermission, withheld},
 		{alice, protocol.CodeEndTransaction, rollBack("T"), nil, 0, ""},
 		{alice, protocol.CodeEndTransaction, rollBack("Other"), nil, protocol.RespNoPermission, withheld},
 		{root, protocol.CodeAuthUpdateACL, fields("subject", "User:alice"), nil, protocol.RespSystemError, "The body of acl is null"},
 		{root, protocol.CodeAuthDeleteACL, fields("subject", "User:alice", "resource", "Topic:T"), nil, 0, ""},
-		{root, protocol.CodeUpdateBrokerConfig, nil, []byte("authenticationEnabled=false\n"), protocol.RespInvalidParameter, "does not change at run time"},
+		{root, protocol.CodeUpdateBrokerConfig, nil, []byte("authenticationEnabled=false\n"), protocol.RespInvalidParameter,
+			"does not change at run time"},
 	} {
 		got := tt.by.Call(tt.code, tt.f, tt.body)
-		if said := got.Remark + string(got.Body); got.Status != tt.want || !strings.Contains(said, tt.said) || (tt.said == "" && said != "") {
+		if said := got.Remark + string(got.Body); got.Status != tt.want || !strings.Contains(said, tt.said) ||
+			(tt.said == "" && said != "") {
 			t.Errorf("%s %v: code %d %s, want %d %s", tt.code.Name(), tt.f, got.Status, said, tt.want, tt.said)
 		}
 	}
 	refused(alice, protocol.RespNoPermission, "no matched policies.")
-	if shown := string(root.MustCall(protocol.CodeGetBrokerConfig, nil, nil).Body); strings.Contains(shown, "-secret") || !strings.Contains(shown, "authenticationEnabled=true\n") {
+	if shown := string(root.MustCall(protocol.CodeGetBrokerConfig, nil, nil).Body); strings.Contains(shown, "-secret") ||
+		!strings.Contains(shown, "authenticationEnabled=true\n") {
 		t.Errorf("settings:\n%s", shown)
 	}
 	root.MustCall(protocol.CodeAuthDeleteUser, fields("username", "alice"), nil)
@@ -132,7 +147,8 @@ func TestUsersOfOpenBroker(t *testing.T) {
 	p.MustCall(protocol.CodeAuthCreateUser, fields("username", "alice"), &protocol.UserInfo{Password: "alice-secret"})
 	for _, by := range []*peer{p, p.as("node")} {
 		for _, code := range []protocol.RequestCode{protocol.CodeAuthGetUser, protocol.CodeAuthListUser} {
-			if got := string(by.MustCall(code, fields("username", "alice"), nil).Body); !strings.Contains(got, `"password":"alice-secret"`) {
+			if got := string(by.MustCall(code, fields("username", "alice"), nil).Body); !strings.Contains(got,
+				`"password":"alice-secret"`) {
 				t.Errorf("%s: %s", code.Name(), got)
 			}
 		}
@@ -194,7 +210,8 @@ func TestQueryWithHashCollision(t *testing.T) {
 	}}})
 	root.Send("BB", 0, "m", props(protocol.PropKeys, "k"))
 	query := func(by *peer, topic string) protocol.ResponseCode {
-		return by.Call(protocol.CodeQueryMessage, fields("topic", topic, "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"), nil).Status
+		return by.Call(protocol.CodeQueryMessage,
+			fields("topic", topic, "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"), nil).Status
 	}
 	eventually(t, "message in the index", func() bool { return query(root, "BB") == protocol.RespSuccess })
 	if code := query(alice, "Aa"); code != protocol.RespQueryNotFound {

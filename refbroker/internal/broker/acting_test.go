@@ -29,15 +29,19 @@ func TestNameServersLoseMaster(t *testing.T) {
 	master.Send("T", 0, "one", "")
 	master.b.tables.Groups.GetOrCreate("reader")
 	eventually(t, "the slave has it all", func() bool {
-		return slave.b.store.MaxOffset("T", 0) == 1 && slave.b.tables.Topics.Get("T") != nil && slave.b.tables.Groups.Get("reader") != nil
+		return slave.b.store.MaxOffset("T", 0) == 1 && slave.b.tables.Topics.Get("T") != nil &&
+			slave.b.tables.Groups.Get("reader") != nil
 	})
-	if resp, err := master.Conn.Invoke(t.Context(), names.Addr().String(), master.b.registrar.NewCommand(protocol.CodeUnregisterBroker)); err != nil || resp.Status != protocol.RespSuccess {
+	if resp, err := master.Conn.Invoke(t.Context(), names.Addr().String(),
+		master.b.registrar.NewCommand(protocol.CodeUnregisterBroker)); err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatal(resp, err)
 	}
 	eventually(t, "the slave acts", func() bool { return slave.b.role.ActingMaster() })
 
-	slave.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
-	if got := slave.Pull(brokertest.PullHeader("reader", "T", 0, 1, 500*time.Millisecond, "*")); got.Code != protocol.RespPullNotFound {
+	slave.MustCall(protocol.CodeUpdateConsumerOffset,
+		fields("consumerGroup", "reader", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
+	if got := slave.Pull(brokertest.PullHeader("reader", "T", 0, 1, 500*time.Millisecond,
+		"*")); got.Code != protocol.RespPullNotFound {
 		t.Errorf("a pull after the last message: code %d", got.Code)
 	}
 	if at := slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "reader"}, 0); at != 1 {

@@ -27,7 +27,8 @@ func TestResetOffset(t *testing.T) {
 	p.b.tables.Groups.GetOrCreate("g")
 	other := p.goPull(brokertest.PullHeader("h", "T", 1, 4, time.Minute, "*")) // of a group that is not reset
 	reset := func(kv ...string) *protocol.Command {
-		return p.Call(protocol.CodeInvokeBrokerToResetOffset, fields(append([]string{"topic", "T", "group", "g", "isForce", "true"}, kv...)...), nil)
+		return p.Call(protocol.CodeInvokeBrokerToResetOffset,
+			fields(append([]string{"topic", "T", "group", "g", "isForce", "true"}, kv...)...), nil)
 	}
 	for _, tc := range []struct {
 		name string
@@ -118,9 +119,11 @@ func TestConsumeStats(t *testing.T) {
 	}
 	all := p.PullAll("T", 0, 5)
 	p.Pull(brokertest.PullHeader("g", "T", 0, 0, 0, "*"))
-	p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", "2"), nil)
+	p.MustCall(protocol.CodeUpdateConsumerOffset,
+		fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", "2"), nil)
 	var stats protocol.ConsumeStats
-	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumeStats, fields("consumerGroup", "g"), nil).Body, &stats); err != nil {
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumeStats, fields("consumerGroup", "g"), nil).Body,
+		&stats); err != nil {
 		t.Fatal(err)
 	}
 	q := protocol.MessageQueue{Topic: "T", BrokerName: "broker-t"}
@@ -129,7 +132,8 @@ func TestConsumeStats(t *testing.T) {
 		t.Errorf("%d queues; %s", len(stats.OffsetTable), diff)
 	}
 	var list protocol.ConsumeStatsList
-	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetBrokerConsumeStats, fields("isOrder", "false"), nil).Body, &list); err != nil {
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetBrokerConsumeStats, fields("isOrder", "false"), nil).Body,
+		&list); err != nil {
 		t.Fatal(err)
 	}
 	if list.TotalDiff != 3 || list.TotalInflightDiff != 3 || list.BrokerAddr != p.b.Addr() {
@@ -148,10 +152,12 @@ func TestConsumeStats(t *testing.T) {
 		t.Error("no rate of the messages that were sent")
 	}
 	var span protocol.ConsumeTimeSpanBody
-	if err := protocol.Unmarshal(p.MustCall(protocol.CodeQueryConsumeTimeSpan, fields("topic", "T", "group", "g"), nil).Body, &span); err != nil {
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeQueryConsumeTimeSpan, fields("topic", "T", "group", "g"), nil).Body,
+		&span); err != nil {
 		t.Fatal(err)
 	}
-	if s := span.ConsumeTimeSpanSet[0]; s.ConsumeTimeStamp != all[1].StoreTimestamp || s.MaxTimeStamp != all[4].StoreTimestamp || s.DelayTime < 0 {
+	if s := span.ConsumeTimeSpanSet[0]; s.ConsumeTimeStamp != all[1].StoreTimestamp ||
+		s.MaxTimeStamp != all[4].StoreTimestamp || s.DelayTime < 0 {
 		t.Errorf("time span %+v", s)
 	}
 	for code, want := range map[protocol.RequestCode]string{
@@ -168,7 +174,9 @@ func TestConsumeStats(t *testing.T) {
 	if want := `"0":9223372036854775807`; !strings.Contains(string(correction.Body), want) {
 		t.Errorf("correction for a group that is behind: %s has no %s", correction.Body, want)
 	}
-	for _, code := range []protocol.RequestCode{protocol.CodeGetTopicStatsInfo, protocol.CodeQueryConsumeTimeSpan, protocol.CodeGetTopicConfig} {
+	for _, code := range []protocol.RequestCode{
+		protocol.CodeGetTopicStatsInfo, protocol.CodeQueryConsumeTimeSpan, protocol.CodeGetTopicConfig,
+	} {
 		if resp := p.Call(code, fields("topic", "nowhere", "group", "g"), nil); resp.Status != protocol.RespTopicNotExist {
 			t.Errorf("request %d for an unknown topic: code %d", code, resp.Status)
 		}
@@ -246,7 +254,8 @@ func TestDeleteTopic(t *testing.T) {
 			t.Errorf("with clearRetryTopicWhenDeleteTopic=%s the retry topic is gone: %t", clear, gone)
 		}
 	}
-	if p.b.tables.Topics.Get("T") != nil || p.b.store.MaxOffset("T", 0) != 0 || p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "g"}, 0) != -1 {
+	if p.b.tables.Topics.Get("T") != nil || p.b.store.MaxOffset("T", 0) != 0 ||
+		p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "g"}, 0) != -1 {
 		t.Error("something of the topic is left")
 	}
 	for _, name := range []string{"", "TBW102", "rmq_sys_x"} {
@@ -307,7 +316,9 @@ func TestTopicAttributes(t *testing.T) {
 	if diff := cmp.Diff(want, p.b.tables.Topics.Get("T").Attributes); diff != "" {
 		t.Errorf("list: %s", diff)
 	}
-	for change, code := range map[string]protocol.ResponseCode{`"+message.type":"ODD"`: 1, `"+message.type":"MIXED"`: protocol.RespInvalidParameter} {
+	for change, code := range map[string]protocol.ResponseCode{
+		`"+message.type":"ODD"`: 1, `"+message.type":"MIXED"`: protocol.RespInvalidParameter,
+	} {
 		if got := list(change); got != code {
 			t.Errorf("list with %s: code %d, want %d", change, got, code)
 		}
@@ -335,7 +346,8 @@ func TestUnsupportedRequests(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
 	cold := func(table string) string {
-		return `{"cgColdReadThreshold":3145728,"configTable":` + table + `,"globalAcc":0,"globalColdReadThreshold":104857600,"runtimeTable":{}}`
+		return `{"cgColdReadThreshold":3145728,"configTable":` + table +
+			`,"globalAcc":0,"globalColdReadThreshold":104857600,"runtimeTable":{}}`
 	}
 	for _, row := range []struct {
 		code       protocol.RequestCode
@@ -350,10 +362,13 @@ func TestUnsupportedRequests(t *testing.T) {
 		{code: protocol.CodeGetColdDataFlowCtrInfo, wantBody: cold(`{"g":1000}`)},
 		{code: protocol.CodeRemoveColdDataFlowCtrConfig, body: "g"},
 		{code: protocol.CodeGetColdDataFlowCtrInfo, wantBody: cold("{}")},
-		{code: protocol.CodeSetCommitLogReadMode, f: fields("READ_AHEAD_MODE", "0"), wantRemark: "set commitlog readahead mode success, mode: 0"},
+		{code: protocol.CodeSetCommitLogReadMode, f: fields("READ_AHEAD_MODE", "0"),
+			wantRemark: "set commitlog readahead mode success, mode: 0"},
 		{code: protocol.CodeSetCommitLogReadMode, f: fields("READ_AHEAD_MODE", "1"), want: 1, wantRemark: "cannot switch it off"},
-		{code: protocol.CodeSetCommitLogReadMode, f: fields("READ_AHEAD_MODE", "4"), want: 29, wantRemark: "set commitlog readahead mode param value error"},
-		{code: protocol.CodeCheckRocksDBCQWriteProgress, f: fields("topic", "", "checkStoreTime", "0"), wantBody: `{"checkResult":"the consume queues are files, none are in RocksDB","checkStatus":3}`},
+		{code: protocol.CodeSetCommitLogReadMode, f: fields("READ_AHEAD_MODE", "4"), want: 29,
+			wantRemark: "set commitlog readahead mode param value error"},
+		{code: protocol.CodeCheckRocksDBCQWriteProgress, f: fields("topic", "", "checkStoreTime", "0"),
+			wantBody: `{"checkResult":"the consume queues are files, none are in RocksDB","checkStatus":3}`},
 		{code: protocol.CodeExportRocksDBConfigToJSON, f: fields("configType", "topics;"), wantRemark: "in JSON files already"},
 		{code: protocol.CodePopRollback, wantRemark: "in files already"},
 		{code: protocol.CodeUpdateAndCreateTopic, f: topicFields("TAG"), want: 1, wantRemark: "topicFilterType = [TAG] value invalid"},
@@ -374,7 +389,9 @@ func topicFields(filterType string) protocol.Fields {
 func TestGroupNames(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	for name, want := range map[string]protocol.ResponseCode{"a.b": 0, "a b": 0, "a/../b": 1, "a\tb": 1, "": 1, strings.Repeat("n", 256): 1} {
+	for name, want := range map[string]protocol.ResponseCode{
+		"a.b": 0, "a b": 0, "a/../b": 1, "a\tb": 1, "": 1, strings.Repeat("n", 256): 1,
+	} {
 		c := protocol.NewSubscriptionGroupConfig(name)
 		resp := p.Call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, &c)
 		if resp.Status != want || (p.b.tables.Groups.Get(name) != nil) != (want == 0) {
@@ -428,7 +445,8 @@ func TestRelay(t *testing.T) {
 	})
 	p.heartbeat(c, "a", "g", "CLUSTERING")
 	p.heartbeat(p.member().c, "knows no such request", "g", "CLUSTERING")
-	resp := p.MustCall(protocol.CodeConsumeMessageDirectly, fields("consumerGroup", "g", "clientId", "a", "msgId", sent.MsgID, "topic", "T"), nil)
+	resp := p.MustCall(protocol.CodeConsumeMessageDirectly,
+		fields("consumerGroup", "g", "clientId", "a", "msgId", sent.MsgID, "topic", "T"), nil)
 	if string(resp.Body) != "wanted at broker-t" {
 		t.Errorf("consumer responded %s", resp.Body)
 	}
@@ -448,18 +466,24 @@ func TestConnections(t *testing.T) {
 	m := p.member()
 	p.heartbeat(m.c, "a", "g", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "A", SubVersion: 3})
 	var body protocol.ConsumerConnection
-	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "g"), nil).Body, &body); err != nil {
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "g"), nil).Body,
+		&body); err != nil {
 		t.Fatal(err)
 	}
-	if len(body.ConnectionSet) != 1 || body.ConnectionSet[0].ClientID != "a" || body.ConnectionSet[0].Language != protocol.LanguageGo ||
-		body.SubscriptionTable["T"].SubString != "A" || body.MessageModel != "CLUSTERING" || body.ConsumeType != clients.ConsumePassively {
+	if len(body.ConnectionSet) != 1 || body.ConnectionSet[0].ClientID != "a" ||
+		body.ConnectionSet[0].Language != protocol.LanguageGo ||
+		body.SubscriptionTable["T"].SubString != "A" || body.MessageModel != "CLUSTERING" ||
+		body.ConsumeType != clients.ConsumePassively {
 		t.Errorf("%+v", body)
 	}
-	if resp := p.Call(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "nobody"), nil); resp.Status != protocol.RespConsumerNotOnline {
+	if resp := p.Call(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "nobody"),
+		nil); resp.Status != protocol.RespConsumerNotOnline {
 		t.Errorf("nobody: code %d", resp.Status)
 	}
-	p.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "p", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
-	if got := string(p.MustCall(protocol.CodeGetProducerConnectionList, fields("producerGroup", "P"), nil).Body); !strings.Contains(got, `"clientId":"p"`) {
+	p.MustCall(protocol.CodeHeartBeat, nil,
+		&protocol.HeartbeatData{ClientID: "p", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
+	if got := string(p.MustCall(protocol.CodeGetProducerConnectionList, fields("producerGroup", "P"),
+		nil).Body); !strings.Contains(got, `"clientId":"p"`) {
 		t.Errorf("producers %s", got)
 	}
 	if got := string(p.MustCall(protocol.CodeGetAllProducerInfo, nil, nil).Body); !strings.Contains(got, `"P":[{"clientId":"p"`) {
@@ -471,8 +495,11 @@ func TestConnections(t *testing.T) {
 func TestMaxQueues(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	for n, want := range map[string]protocol.ResponseCode{"65536": protocol.RespSuccess, "2147483647": protocol.RespInvalidParameter} {
-		f := fields("topic", "Wide", "defaultTopic", "TBW102", "readQueueNums", n, "writeQueueNums", n, "perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false")
+	for n, want := range map[string]protocol.ResponseCode{
+		"65536": protocol.RespSuccess, "2147483647": protocol.RespInvalidParameter,
+	} {
+		f := fields("topic", "Wide", "defaultTopic", "TBW102", "readQueueNums", n, "writeQueueNums", n, "perm", "6",
+			"topicFilterType", "SINGLE_TAG", "order", "false")
 		if resp := p.Call(protocol.CodeUpdateAndCreateTopic, f, nil); resp.Status != want {
 			t.Errorf("%s queues: code %d %s, want %d", n, resp.Status, resp.Remark, want)
 		}
@@ -488,7 +515,8 @@ func TestNoOpRequestsFail(t *testing.T) {
 	acl := func(policy string, resources ...string) *protocol.ACLInfo {
 		list := &protocol.ACLInfo{Subject: "User:ann", Policies: []protocol.PolicyInfo{{PolicyType: policy}}}
 		for _, r := range resources {
-			list.Policies[0].Entries = append(list.Policies[0].Entries, protocol.PolicyEntryInfo{Resource: r, Actions: []string{"Pub"}, Decision: "Deny"})
+			list.Policies[0].Entries = append(list.Policies[0].Entries,
+				protocol.PolicyEntryInfo{Resource: r, Actions: []string{"Pub"}, Decision: "Deny"})
 		}
 		return list
 	}
@@ -513,7 +541,8 @@ func TestNoOpRequestsFail(t *testing.T) {
 		{protocol.CodeAuthCreateACL, nil, acl("", "Topic:")},
 		{protocol.CodeUpdateBrokerConfig, nil, []byte("fileReservedTimes=1\n")},
 		{protocol.CodeCloneGroupOffset, fields("srcGroup", "typo", "destGroup", "g", "topic", "T"), nil},
-		{protocol.CodeInvokeBrokerToResetOffset, fields("topic", "T", "group", "TOOLS_CONSUMER", "timestamp", "0", "queueId", "99", "offset", "0"), nil},
+		{protocol.CodeInvokeBrokerToResetOffset,
+			fields("topic", "T", "group", "TOOLS_CONSUMER", "timestamp", "0", "queueId", "99", "offset", "0"), nil},
 		{protocol.CodeResetMasterFlushOffset, fields("masterFlushOffset", "5"), nil},
 		{protocol.CodeUpdateColdDataFlowCtrConfig, nil, []byte("g=many\n")},
 		{protocol.CodeRemoveColdDataFlowCtrConfig, nil, []byte("typo")},

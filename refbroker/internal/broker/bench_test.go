@@ -162,7 +162,8 @@ func BenchmarkPop(b *testing.B) {
 			n++
 			info, err := h.Info(m, br.Name())
 			if err == nil {
-				err = c.Go(br.Addr(), &protocol.Command{Code: protocol.CodeAckMessage, Fields: brokertest.AckFields("g", "Bench", &info)}, acked)
+				err = c.Go(br.Addr(),
+					&protocol.Command{Code: protocol.CodeAckMessage, Fields: brokertest.AckFields("g", "Bench", &info)}, acked)
 			}
 			return err
 		})

@@ -677,7 +677,8 @@ func (b *Broker) AutoCreateTopic(name string) {
 	} else if strings.HasPrefix(name, protocol.PrefixDLQ) && name != protocol.PrefixDLQ {
 		topics.Ensure(name, 1, protocol.PermRead|protocol.PermWrite, false, 0)
 	} else if name[0] != '%' { // light message queues appear with their first message
-		topics.CreateFromTemplate(name, protocol.TopicAutoCreate, b.cfg.Get().DefaultTopicQueueNums, 0, map[string]string{"message.type": "MIXED"})
+		topics.CreateFromTemplate(name, protocol.TopicAutoCreate, b.cfg.Get().DefaultTopicQueueNums, 0,
+			map[string]string{"message.type": "MIXED"})
 	}
 	b.registrar.Await(admin.RouteWait)
 }

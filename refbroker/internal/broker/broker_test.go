@@ -116,7 +116,8 @@ func TestRestart(t *testing.T) {
 		p.Send("T", 0, fmt.Sprint("m", i), "")
 	}
 	p.PullAll("T", 0, 5)
-	p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "0", "commitOffset", "3"), nil)
+	p.MustCall(protocol.CodeUpdateConsumerOffset,
+		fields("consumerGroup", "reader", "topic", "T", "queueId", "0", "commitOffset", "3"), nil)
 	p.close()
 
 	p = startWith(t, cfg)

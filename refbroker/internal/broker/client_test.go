@@ -22,7 +22,10 @@ type member struct {
 }
 
 func (p *peer) member() *member {
-	m := &member{c: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute}), changed: make(chan string, 100)}
+	m := &member{
+		c:       remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute}),
+		changed: make(chan string, 100),
+	}
 	m.c.Handle(protocol.CodeNotifyConsumerIDsChanged, func(r *remoting.Request) {
 		group, _ := r.Fields.Get("consumerGroup")
 		m.changed <- strings.Clone(group)
@@ -138,7 +141,9 @@ func TestHeartbeatFingerprint(t *testing.T) {
 	beat := func(fingerprint int32, withoutSub bool, subs ...protocol.SubscriptionData) string {
 		resp := p.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{
 			ClientID: "a", HeartbeatFingerprint: fingerprint, WithoutSub: withoutSub,
-			ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g", ConsumeType: clients.ConsumePassively, MessageModel: "CLUSTERING", SubscriptionDataSet: subs}},
+			ConsumerDataSet: []protocol.ConsumerData{
+				{GroupName: "g", ConsumeType: clients.ConsumePassively, MessageModel: "CLUSTERING", SubscriptionDataSet: subs},
+			},
 		})
 		if v, _ := resp.Fields.Get("IS_SUPPORT_HEART_BEAT_V2"); v != "true" || resp.Version != protocol.Version {
 			t.Errorf("response %v, version %d", resp.Fields, resp.Version)
@@ -228,7 +233,9 @@ func TestTagFilter(t *testing.T) {
 func TestLockRequests(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	queues := []protocol.MessageQueue{{Topic: "T", BrokerName: "broker-t", QueueID: 0}, {Topic: "T", BrokerName: "broker-t", QueueID: 1}}
+	queues := []protocol.MessageQueue{
+		{Topic: "T", BrokerName: "broker-t", QueueID: 0}, {Topic: "T", BrokerName: "broker-t", QueueID: 1},
+	}
 	lock := func(code protocol.RequestCode, client string) []protocol.MessageQueue {
 		resp := p.MustCall(code, nil, &protocol.LockBatchBody{ConsumerGroup: "g", ClientID: client, MQSet: queues})
 		var result protocol.LockBatchResult
@@ -267,7 +274,11 @@ func TestStrictLocks(t *testing.T) {
 	eventually(t, "the name server to know both", func() bool { return len(master.b.registrar.OtherReplicas(t.Context())) == 1 })
 	ask := func(p *peer, code protocol.RequestCode, client string, alone bool) int {
 		var result protocol.LockBatchResult
-		body := protocol.LockBatchBody{ConsumerGroup: "g", ClientID: client, OnlyThisBroker: alone, MQSet: []protocol.MessageQueue{{Topic: "T", BrokerName: "broker-t"}}}
+		body := protocol.LockBatchBody{
+			ConsumerGroup: "g", ClientID: client, OnlyThisBroker: alone, MQSet: []protocol.MessageQueue{
+				{Topic: "T", BrokerName: "broker-t"},
+			},
+		}
 		if resp := p.MustCall(code, nil, &body); len(resp.Body) > 0 {
 			if err := protocol.Unmarshal(resp.Body, &result); err != nil {
 				t.Fatal(err)
@@ -315,11 +326,13 @@ func TestQueryAssignment(t *testing.T) {
 	if got := strings.Count(ask("a", clients.ModelBroadcasting), `"queueId"`); got != 4 {
 		t.Errorf("broadcast got %d queues, want 4", got)
 	}
-	p.MustCall(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "g", Mode: meta.ModePop, PopShareQueueNum: -1})
+	p.MustCall(protocol.CodeSetMessageRequestMode, nil,
+		&protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "g", Mode: meta.ModePop, PopShareQueueNum: -1})
 	if got := ask("a", "CLUSTERING"); !strings.Contains(got, `"queueId":-1`) || !strings.Contains(got, `"mode":"POP"`) {
 		t.Errorf("pop: %s", got)
 	}
-	resp := p.Call(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "%RETRY%g", ConsumerGroup: "g", Mode: meta.ModePop})
+	resp := p.Call(protocol.CodeSetMessageRequestMode, nil,
+		&protocol.MessageRequestMode{Topic: "%RETRY%g", ConsumerGroup: "g", Mode: meta.ModePop})
 	if resp.Status != protocol.RespNoPermission {
 		t.Errorf("retry topic: code %d", resp.Status)
 	}
@@ -334,17 +347,20 @@ func TestQueryAssignment(t *testing.T) {
 func TestCPPClientHeartbeat(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
-	p.MustCall(protocol.CodeHeartBeat, nil, []byte(`{"clientID":"cpp","consumerDataSet":[{"consumeFromWhere":0,"consumeType":1,"groupName":"g",`+
-		`"messageModel":0,"subscriptionDataSet":[{"subString":"*","subVersion":"1700000000123","topic":"T"}]}]}`))
+	p.MustCall(protocol.CodeHeartBeat, nil,
+		[]byte(`{"clientID":"cpp","consumerDataSet":[{"consumeFromWhere":0,"consumeType":1,"groupName":"g",`+
+			`"messageModel":0,"subscriptionDataSet":[{"subString":"*","subVersion":"1700000000123","topic":"T"}]}]}`))
 	if got := p.consumers("g"); !slices.Equal(got, []string{"cpp"}) {
 		t.Errorf("consumers %v", got)
 	}
 	var got protocol.ConsumerConnection
-	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "g"), nil).Body, &got); err != nil {
+	if err := protocol.Unmarshal(p.MustCall(protocol.CodeGetConsumerConnectionList, fields("consumerGroup", "g"), nil).Body,
+		&got); err != nil {
 		t.Fatal(err)
 	}
 	names := []string{got.ConsumeType, got.MessageModel, got.ConsumeFromWhere}
-	if diff := cmp.Diff([]string{clients.ConsumePassively, clients.ModelBroadcasting, "CONSUME_FROM_LAST_OFFSET"}, names); diff != "" {
+	if diff := cmp.Diff([]string{clients.ConsumePassively, clients.ModelBroadcasting, "CONSUME_FROM_LAST_OFFSET"},
+		names); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -361,7 +377,8 @@ func TestFiltersOfClients(t *testing.T) {
 	}
 	dead := func(group string) bool { return p.b.tables.Filters.Get("T", group).Dead }
 	leave := fields("clientID", "a", "consumerGroup", "CLUSTERING")
-	if _, err := a.c.Invoke(t.Context(), p.b.Addr(), &protocol.Command{Code: protocol.CodeUnregisterClient, Fields: leave}); err != nil {
+	if _, err := a.c.Invoke(t.Context(), p.b.Addr(),
+		&protocol.Command{Code: protocol.CodeUnregisterClient, Fields: leave}); err != nil {
 		t.Fatal(err)
 	}
 	if dead("CLUSTERING") {

@@ -70,7 +70,8 @@ func TestSlowGroups(t *testing.T) {
 	for group, at := range map[string]string{"slow": "1", "quick": "19"} {
 		p.b.tables.Groups.GetOrCreate(group)
 		p.heartbeat(p.Conn, "c-"+group, group, "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "*"})
-		p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", group, "topic", "T", "queueId", "0", "commitOffset", at), nil)
+		p.MustCall(protocol.CodeUpdateConsumerOffset,
+			fields("consumerGroup", group, "topic", "T", "queueId", "0", "commitOffset", at), nil)
 	}
 	may := func() [2]bool {
 		return [2]bool{p.b.tables.Groups.Get("slow").ConsumeEnable, p.b.tables.Groups.Get("quick").ConsumeEnable}

@@ -85,7 +85,8 @@ func TestFullDiskRemark(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(p.b.cfg.Get().StorePathRootDir, "index"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if remark, want := until(protocol.RespServiceNotAvailable).Remark, before+"CL:  0.95 CQ:  0.95 INDEX:  0.95"+after; remark != want {
+	if remark, want := until(protocol.RespServiceNotAvailable).Remark,
+		before+"CL:  0.95 CQ:  0.95 INDEX:  0.95"+after; remark != want {
 		t.Errorf("remark %q, want %q", remark, want)
 	}
 	fsys.used.Store(500)

@@ -53,7 +53,8 @@ func TestFailover(t *testing.T) {
 			old.Send("T", 0, fmt.Sprint("m", sent), "")
 			sent++
 		}
-		old.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", fmt.Sprint(sent)), nil)
+		old.MustCall(protocol.CodeUpdateConsumerOffset,
+			fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", fmt.Sprint(sent)), nil)
 		end := old.close
 		if kill {
 			eventually(t, "offset on the slave", func() bool {
@@ -69,7 +70,9 @@ func TestFailover(t *testing.T) {
 		ending.Wait()
 		t.Logf("kill=%v: another master after %s", kill, took.Round(time.Millisecond))
 		next.WantBodies(brokertest.NumberedBodies(0, sent))
-		if at := next.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0); at != int64(sent) && (kill || took < 200*time.Millisecond) { // otherwise the new master's request may have timed out
+		// otherwise the new master's request may have timed out
+		if at := next.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0); at != int64(sent) &&
+			(kill || took < 200*time.Millisecond) {
 			t.Errorf("kill=%v: the group's offset is %d, want %d", kill, at, sent)
 		}
 		next.Send("T", 0, fmt.Sprint("m", sent), "")
@@ -139,7 +142,9 @@ func TestFence(t *testing.T) {
 		c.SlaveTimeout = 50
 		c.AllAckInSyncStateSet = false
 	}))
-	eventually(t, "a lease", func() bool { return p.TrySend(brokertest.SendHeader("T", 0, ""), "m0").Status == protocol.RespSuccess })
+	eventually(t, "a lease", func() bool {
+		return p.TrySend(brokertest.SendHeader("T", 0, ""), "m0").Status == protocol.RespSuccess
+	})
 	m := p.PullAll("T", 0, 1)[0]
 	if err := g.Controller.Close(); err != nil {
 		t.Fatal(err)
@@ -215,7 +220,8 @@ func TestCopiedStoreDirectory(t *testing.T) {
 	g := brokertest.StartGroup(t)
 	master := startWith(t, g.ReplicaConfig())
 	cfg := g.ReplicaConfig(func(c *Config) { c.ControllerHeartbeatTimeout = 100 })
-	if err := os.WriteFile(filepath.Join(cfg.StorePathRootDir, "brokerIdentity"), []byte("DefaultCluster#broker-t#1"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(cfg.StorePathRootDir, "brokerIdentity"), []byte("DefaultCluster#broker-t#1"),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	b, err := New(cfg, slog.New(slog.DiscardHandler))

@@ -92,13 +92,15 @@ func TestJavaFiles(t *testing.T) {
 		g := b.tables.Groups.Get("G")
 		mode, _ := b.tables.Modes.Get("T", "G")
 		k := protocol.TopicGroup{Topic: "T", Group: "G"}
-		if u == nil || !u.Order || u.TopicFilterType != protocol.MultiTag || u.Attributes == nil || b.tables.Topics.Get("T").ReadQueueNums != 3 {
+		if u == nil || !u.Order || u.TopicFilterType != protocol.MultiTag || u.Attributes == nil ||
+			b.tables.Topics.Get("T").ReadQueueNums != 3 {
 			t.Errorf("%s topics: U is %+v", whose, u)
 		}
 		if g == nil || g.RetryMaxTimes != 5 || b.tables.Groups.MayRead("G", "T") || !b.tables.Groups.MayRead("G", "U") {
 			t.Errorf("%s groups: G is %+v", whose, g)
 		}
-		if a, c, d := b.tables.Offsets.Query(k, 0), b.tables.Offsets.Query(k, 1), b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "G@broadcast"}, 0); a != 5 || c != 7 || d != 2 {
+		if a, c, d := b.tables.Offsets.Query(k, 0), b.tables.Offsets.Query(k, 1),
+			b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "G@broadcast"}, 0); a != 5 || c != 7 || d != 2 {
 			t.Errorf("%s offsets %d, %d, %d", whose, a, c, d)
 		}
 		if mode.Mode != meta.ModePop || mode.PopShareQueueNum != 2 {

@@ -63,11 +63,13 @@ func TestBusyDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the disk is busy", p.b.store.IsPageCacheBusy)
-	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "refused"); resp.Status != 2 || resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
+	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "refused"); resp.Status != 2 ||
+		resp.Remark != "[REJECTREQUEST]system busy, start flow control for a while" {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
 	back := fields("group", "g", "offset", "0", "delayLevel", "0")
-	if resp := p.Call(protocol.CodeConsumerSendMsgBack, back, nil); resp.Status != 2 || !strings.HasPrefix(resp.Remark, "[REJECTREQUEST]") {
+	if resp := p.Call(protocol.CodeConsumerSendMsgBack, back, nil); resp.Status != 2 ||
+		!strings.HasPrefix(resp.Remark, "[REJECTREQUEST]") {
 		t.Errorf("sent back: code %d %q", resp.Status, resp.Remark)
 	}
 	hold.Store(false)
@@ -96,13 +98,17 @@ func TestHangingDiskAndConsumers(t *testing.T) {
 	defer close(release)
 	p.Send("T", 0, "m", "")
 	hold.Store(true)
-	if err := p.Conn.Oneway(p.b.Addr(), &protocol.Command{Code: protocol.CodeConsumerSendMsgBack, Fields: fields("group", "g", "offset", "0", "delayLevel", "0")}); err != nil {
+	if err := p.Conn.Oneway(p.b.Addr(),
+		&protocol.Command{Code: protocol.CodeConsumerSendMsgBack,
+			Fields: fields("group", "g", "offset", "0", "delayLevel", "0")}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the disk is busy", p.b.store.IsPageCacheBusy)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	cmd := &protocol.Command{Code: protocol.CodeQueryConsumerOffset, Fields: fields("consumerGroup", "g", "topic", "T", "queueId", "0")}
+	cmd := &protocol.Command{
+		Code: protocol.CodeQueryConsumerOffset, Fields: fields("consumerGroup", "g", "topic", "T", "queueId", "0"),
+	}
 	if resp, err := p.Conn.Invoke(ctx, p.b.Addr(), cmd); err != nil || resp.Status != protocol.RespSuccess {
 		t.Error(resp, err)
 	}
@@ -120,12 +126,15 @@ func TestFlowControl(t *testing.T) {
 	}{
 		{"at ease", nil, false, 0, ""},
 		{"waited a little", nil, false, 100 * time.Millisecond, ""},
-		{"waited for long", nil, false, 250 * time.Millisecond, "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: 25"},
+		{"waited for long", nil, false, 250 * time.Millisecond,
+			"[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: 25"},
 		{"may wait longer", func(c *Config) { c.WaitTimeMillsInSendQueue = 1000 }, false, 250 * time.Millisecond, ""},
 		{"waited for long and nobody sweeps", func(c *Config) { c.BrokerFastFailureEnable = false }, false, 250 * time.Millisecond, ""},
 		{"busy", nil, true, 0, "[REJECTREQUEST]system busy, start flow control for a while"},
-		{"busy meanwhile", nil, true, 50 * time.Millisecond, "[PCBUSY_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: 5"},
-		{"busy meanwhile and nobody sweeps", func(c *Config) { c.BrokerFastFailureEnable = false }, true, 50 * time.Millisecond, "[REJECTREQUEST]"},
+		{"busy meanwhile", nil, true, 50 * time.Millisecond,
+			"[PCBUSY_CLEAN_QUEUE]broker busy, start flow control for a while, period in queue: 5"},
+		{"busy meanwhile and nobody sweeps", func(c *Config) { c.BrokerFastFailureEnable = false }, true,
+			50 * time.Millisecond, "[REJECTREQUEST]"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()

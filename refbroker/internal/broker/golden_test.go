@@ -74,7 +74,8 @@ func (p *peer) changeAllTables() {
 	b.tables.Groups.Update(protocol.NewSubscriptionGroupConfig("New"))
 	b.tables.Groups.SetReadable("New", "T", false)
 	b.tables.Offsets.Commit(protocol.TopicGroup{Topic: "T", Group: "New"}, 0, 1)
-	b.tables.Filters.Register("New", []protocol.SubscriptionData{{Topic: "T", SubString: "a = 'x'", ExpressionType: "SQL92", SubVersion: 2}})
+	b.tables.Filters.Register("New",
+		[]protocol.SubscriptionData{{Topic: "T", SubString: "a = 'x'", ExpressionType: "SQL92", SubVersion: 2}})
 	delays := b.delay.Snapshot()
 	b.delay.AdvanceTo(&protocol.DelayOffsetTable{OffsetTable: map[int32]int64{18: 1}})
 	b.delay.SyncFromMaster(&delays) // as before, but unsaved
@@ -174,7 +175,10 @@ func TestBackups(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range []string{"topics.json", "subscriptionGroup.json", "consumerOffset.json", "delayOffset.json", "messageRequestMode.json", "consumerFilter.json"} {
+	for _, name := range []string{
+		"topics.json", "subscriptionGroup.json", "consumerOffset.json", "delayOffset.json", "messageRequestMode.json",
+		"consumerFilter.json",
+	} {
 		for _, row := range []struct {
 			file, bak string
 			starts    bool

@@ -59,7 +59,8 @@ func TestExtremeTimes(t *testing.T) {
 		t.Errorf("pop with extreme poll times: code %d", got.Code)
 	}
 	info := p.Pop("h", "T").Info[0]
-	if resp := p.Call(protocol.CodeChangeMessageInvisibleTime, brokertest.AckFields("h", "T", &info, "invisibleTime", huge), nil); resp.Status != 13 {
+	if resp := p.Call(protocol.CodeChangeMessageInvisibleTime,
+		brokertest.AckFields("h", "T", &info, "invisibleTime", huge), nil); resp.Status != 13 {
 		t.Errorf("change to the largest invisible time: code %d", resp.Status)
 	}
 	p.Pop("ordered", "T", "order", "true", "invisibleTime", huge)
@@ -114,7 +115,8 @@ func TestTablesShareOneBound(t *testing.T) {
 		}
 	}
 	commit := func(group, queue string) request {
-		return call(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", group, "queueId", queue, "commitOffset", "1"), nil)
+		return call(protocol.CodeUpdateConsumerOffset,
+			fields("topic", "T", "consumerGroup", group, "queueId", queue, "commitOffset", "1"), nil)
 	}
 	topic := func(name string) protocol.Fields {
 		return fields("topic", name, "readQueueNums", "4", "writeQueueNums", "4", "perm", "6")
@@ -123,7 +125,8 @@ func TestTablesShareOneBound(t *testing.T) {
 		return call(protocol.CodeUpdateAndCreateSubscriptionGroup, nil, new(protocol.NewSubscriptionGroupConfig(name)))
 	}
 	lock := func(group string) request {
-		return call(protocol.CodeLockBatchMQ, nil, &protocol.LockBatchBody{ConsumerGroup: group, ClientID: "c", MQSet: []protocol.MessageQueue{{Topic: "T"}}})
+		return call(protocol.CodeLockBatchMQ, nil,
+			&protocol.LockBatchBody{ConsumerGroup: group, ClientID: "c", MQSet: []protocol.MessageQueue{{Topic: "T"}}})
 	}
 	heartbeat := func(groups ...protocol.ConsumerData) request {
 		return call(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: groups})
@@ -156,19 +159,24 @@ func TestTablesShareOneBound(t *testing.T) {
 	longer := protocol.NewTopicConfig("T")
 	longer.Attributes = map[string]string{"+reserve.time": "1"}
 	filter := []protocol.SubscriptionData{{Topic: "T", ExpressionType: protocol.ExpressionSQL92, SubString: "a > 1"}}
-	mapping := protocol.TopicQueueMappingDetail{TopicQueueMappingInfo: protocol.TopicQueueMappingInfo{Topic: "S", BrokerName: p.b.Name()}}
+	mapping := protocol.TopicQueueMappingDetail{
+		TopicQueueMappingInfo: protocol.TopicQueueMappingInfo{Topic: "S", BrokerName: p.b.Name()},
+	}
 	growing := map[string]request{
-		"topic":           call(protocol.CodeUpdateAndCreateTopic, topic("New"), nil),
-		"attribute":       call(protocol.CodeUpdateAndCreateTopicList, nil, &protocol.TopicConfigList{TopicConfigList: []protocol.TopicConfig{longer}}),
+		"topic": call(protocol.CodeUpdateAndCreateTopic, topic("New"), nil),
+		"attribute": call(protocol.CodeUpdateAndCreateTopicList, nil,
+			&protocol.TopicConfigList{TopicConfigList: []protocol.TopicConfig{longer}}),
 		"static topic":    call(protocol.CodeUpdateAndCreateStaticTopic, topic("S"), &mapping),
 		"automatic topic": send("Auto", 0, ""), "retry topic without a group": send("%RETRY%none", 0, ""),
 		"queue": send("T", 2, ""), "queue for a delayed message": send("T", 3, props("DELAY", "18")),
 		"group": group("new"), "group of a pull": pull("puller"),
 		"group of a heartbeat": heartbeat(protocol.ConsumerData{GroupName: "member"}, protocol.ConsumerData{GroupName: "h"}),
 		"filter":               heartbeat(protocol.ConsumerData{GroupName: "g", SubscriptionDataSet: filter}),
-		"forbidden topic":      call(protocol.CodeUpdateAndGetGroupForbidden, fields("group", "g", "topic", "U", "readable", "false"), nil),
-		"request mode":         call(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "g", Mode: "POP"}),
-		"commit":               commit("h", "0"), "pull": pull("h"), "pop": pop("h"), "lock": lock("h"),
+		"forbidden topic": call(protocol.CodeUpdateAndGetGroupForbidden,
+			fields("group", "g", "topic", "U", "readable", "false"), nil),
+		"request mode": call(protocol.CodeSetMessageRequestMode, nil,
+			&protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "g", Mode: "POP"}),
+		"commit": commit("h", "0"), "pull": pull("h"), "pop": pop("h"), "lock": lock("h"),
 		"reset":     call(protocol.CodeInvokeBrokerToResetOffset, fields("topic", "T", "group", "h", "timestamp", "0"), nil),
 		"clone":     call(protocol.CodeCloneGroupOffset, fields("srcGroup", "g", "destGroup", "h", "offline", "true"), nil),
 		"cold read": call(protocol.CodeUpdateColdDataFlowCtrConfig, nil, []byte("g=1")),
@@ -219,7 +227,9 @@ func TestEveryTableCounts(t *testing.T) {
 			return p.Call(protocol.CodePopMessage, brokertest.PopFields(strconv.Itoa(i), protocol.TopicBenchmark), nil)
 		},
 		"request modes": func(p *peer, i int) *protocol.Command {
-			mode := protocol.MessageRequestMode{Topic: protocol.PrefixLMQ + strconv.Itoa(i) + strings.Repeat(long, 200), ConsumerGroup: "g", Mode: "POP"}
+			mode := protocol.MessageRequestMode{
+				Topic: protocol.PrefixLMQ + strconv.Itoa(i) + strings.Repeat(long, 200), ConsumerGroup: "g", Mode: "POP",
+			}
 			return p.Call(protocol.CodeSetMessageRequestMode, nil, &mode)
 		},
 		"cold read thresholds": func(p *peer, i int) *protocol.Command {

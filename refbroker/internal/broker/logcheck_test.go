@@ -30,7 +30,11 @@ const outageMessages = 10
 // newOutage starts n replicas, of which the first is master, and sends outageMessages.
 func newOutage(t *testing.T, n int) *outage {
 	t.Parallel()
-	o := &outage{Group: brokertest.StartGroup(t, func(c *controller.Config) { c.ConfigStorePath = filepath.Join(t.TempDir(), "controller.properties") })}
+	o := &outage{
+		Group: brokertest.StartGroup(t, func(c *controller.Config) {
+			c.ConfigStorePath = filepath.Join(t.TempDir(), "controller.properties")
+		}),
+	}
 	for i := range n {
 		o.configs = append(o.configs, o.ReplicaConfig(brokertest.OwnAddress(t), func(c *Config) { c.SyncBrokerMetadataPeriod = 50 }))
 		o.peers = append(o.peers, startWith(t, o.configs[i]))
@@ -68,7 +72,9 @@ func (o *outage) crashAll() {
 		p.b.replica.MuteHeartbeats() // no more heartbeats, so that it is not elected; it still replicates
 		eventually(o.T, "a slave is considered dead", func() bool {
 			p.b.replica.Disconnect()
-			return !slices.ContainsFunc(o.info(p).InSyncReplicas, func(r protocol.ReplicaIdentity) bool { return r.Alive && r.BrokerAddress == p.b.Addr() })
+			return !slices.ContainsFunc(o.info(p).InSyncReplicas, func(r protocol.ReplicaIdentity) bool {
+				return r.Alive && r.BrokerAddress == p.b.Addr()
+			})
 		})
 	}
 	o.crash(0)
@@ -148,7 +154,8 @@ func (o *outage) restart(i int) *peer {
 	eventually(o.T, "a role, or a reason to wait", func() bool {
 		// A replica outside the SyncStateSet silently waits for a master. That is the case with a new id, and if
 		// a heartbeat that was in flight during crashAll got another replica elected.
-		return b.replica.HasRole() || len(waits.seen) > 0 || b.store.Stats().DamagedBytes > 0 || (b.identity.ID() != 0 && !o.isMember(o.peers[i]))
+		return b.replica.HasRole() || len(waits.seen) > 0 || b.store.Stats().DamagedBytes > 0 ||
+			(b.identity.ID() != 0 && !o.isMember(o.peers[i]))
 	})
 	return o.peers[i]
 }
@@ -219,18 +226,23 @@ func TestOutageWithDataLoss(t *testing.T) {
 	}
 }
 
-// TestOutageWithDamagedTail: zeros in the durable part of a log are damage, and not a lost tail. The replica keeps the length of its
-// log, so it may be elected while it is alone. It must then get the damaged messages back from the replicas that return.
+// TestOutageWithDamagedTail: zeros in the durable part of a log are damage, and not a lost tail. The replica keeps the
+// length of its log, so it may be elected while it is alone. It must then get the damaged messages back from the
+// replicas that return.
 func TestOutageWithDamagedTail(t *testing.T) {
 	o := newOutage(t, 3)
 	end := o.peers[0].b.store.MaxPhysical()
-	eventually(t, "the slave knows that its whole log is confirmed", func() bool { return o.peers[1].b.store.ConfirmOffset() == end })
+	eventually(t, "the slave knows that its whole log is confirmed", func() bool {
+		return o.peers[1].b.store.ConfirmOffset() == end
+	})
 	o.crashAll()
 	if err := errors.Join(o.zeroTail(1), os.Remove(o.path(1, "abort"))); err != nil {
 		t.Fatal(err)
 	}
 	p := o.restart(1)
-	eventually(t, "the replica is elected, unless it has left the SyncStateSet", func() bool { return p.isMaster() || !o.isMember(p) })
+	eventually(t, "the replica is elected, unless it has left the SyncStateSet", func() bool {
+		return p.isMaster() || !o.isMember(p)
+	})
 	if s := p.b.store.Stats(); s.CommitLogMax != end || s.LostMessages > 0 {
 		t.Fatalf("the log ends at %d and has lost %d messages, want %d and none", s.CommitLogMax, s.LostMessages, end)
 	}
@@ -275,7 +287,8 @@ func TestReplicaNeverReturns(t *testing.T) {
 	t.Parallel()
 	for name, request := range map[string]*protocol.Command{
 		"cleanBrokerMetadata": {
-			Code: protocol.CodeCleanBrokerData, Fields: protocol.HeaderFields(&protocol.CleanControllerBrokerDataRequestHeader{BrokerName: "broker-t", BrokerIDs: "2"}),
+			Code:   protocol.CodeCleanBrokerData,
+			Fields: protocol.HeaderFields(&protocol.CleanControllerBrokerDataRequestHeader{BrokerName: "broker-t", BrokerIDs: "2"}),
 		},
 		"enableElectUncleanMaster": {Code: protocol.CodeUpdateControllerConfig, Body: []byte("enableElectUncleanMaster=true")},
 	} {

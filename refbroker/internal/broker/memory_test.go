@@ -83,7 +83,8 @@ func TestPullsOfOneConnectionOnOneQueueAreCapped(t *testing.T) {
 	p := startPeer(t)
 	p.Send("T", 0, "m", "")
 	const n = pull.FullQueue + pull.CrowdedQueue
-	_, codes := p.flood(n, &protocol.Command{Code: protocol.CodePullMessage, Header: brokertest.PullHeader("g", "T", 1, 0, time.Hour, "never")})
+	_, codes := p.flood(n,
+		&protocol.Command{Code: protocol.CodePullMessage, Header: brokertest.PullHeader("g", "T", 1, 0, time.Hour, "never")})
 	eventually(t, "pulls held or rejected", func() bool { return len(codes)+p.heldPolls() == n })
 	held := p.heldPolls()
 	if most := pull.FullQueue + p.b.cfg.Get().PullThreads; held < pull.FullQueue || held > most {
@@ -152,7 +153,8 @@ func TestBudgetSettingIsChecked(t *testing.T) {
 	if _, err := New(cfg, brokertest.Log(t)); err == nil || !strings.Contains(err.Error(), "maxRequestMemoryBytes is 256") {
 		t.Errorf("a budget of 256 bytes: %v", err)
 	}
-	if resp := startPeer(t).Call(protocol.CodeUpdateBrokerConfig, nil, []byte("maxRequestMemoryBytes=2000000")); resp.Status != protocol.RespInvalidParameter {
+	if resp := startPeer(t).Call(protocol.CodeUpdateBrokerConfig, nil,
+		[]byte("maxRequestMemoryBytes=2000000")); resp.Status != protocol.RespInvalidParameter {
 		t.Errorf("a change at run time: code %d", resp.Status)
 	}
 }

@@ -24,7 +24,9 @@ var unsupportedMetrics = []string{
 }
 
 // additionalMetrics are those that Java does not have.
-var additionalMetrics = []string{"rocketmq_storage_damaged_bytes", "rocketmq_storage_repaired_bytes", "rocketmq_storage_lost_messages"}
+var additionalMetrics = []string{
+	"rocketmq_storage_damaged_bytes", "rocketmq_storage_repaired_bytes", "rocketmq_storage_lost_messages",
+}
 
 func TestMetricsAreNamedAsInJava(t *testing.T) {
 	t.Parallel()
@@ -33,7 +35,8 @@ func TestMetricsAreNamedAsInJava(t *testing.T) {
 		c.Metrics.Port = 0
 	})
 	p.heartbeat(p.Conn, "c1", "G", "CLUSTERING", protocol.SubscriptionData{Topic: "orders", SubString: "*"})
-	p.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "p", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
+	p.MustCall(protocol.CodeHeartBeat, nil,
+		&protocol.HeartbeatData{ClientID: "p", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
 	p.Send("orders", 0, "one", "")
 	p.Send("orders", 0, "two", protocol.PropShardingKey+"\x01k\x02")
 	p.PullAll("orders", 0, 2) // they are in the queue
@@ -74,7 +77,8 @@ func TestMetricsCount(t *testing.T) {
 	ordered.ReconsumeTimes = 17
 	p.TrySend(ordered, "body")
 	for _, queue := range []string{"0", "1"} { // without an offset, a group is not behind
-		p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "G", "topic", "orders", "queueId", queue, "commitOffset", "0"), nil)
+		p.MustCall(protocol.CodeUpdateConsumerOffset,
+			fields("consumerGroup", "G", "topic", "orders", "queueId", queue, "commitOffset", "0"), nil)
 	}
 	p.Pull(brokertest.PullHeader("G", "orders", 0, 0, 0, "*"))
 	got := exportertest.Fetch(t, p.b.exporter.Addr())
@@ -122,7 +126,8 @@ func TestMetricsOfGroups(t *testing.T) {
 	})
 	p.Send("T", 0, "one", "")
 	p.Send("T", 0, "two", "")
-	p.heartbeat(p.Conn, "c1", "B", clients.ModelBroadcasting, protocol.SubscriptionData{Topic: "T", SubString: "*"}, protocol.SubscriptionData{Topic: "%RETRY%B", SubString: "*"})
+	p.heartbeat(p.Conn, "c1", "B", clients.ModelBroadcasting, protocol.SubscriptionData{Topic: "T", SubString: "*"},
+		protocol.SubscriptionData{Topic: "%RETRY%B", SubString: "*"})
 	p.b.awaitDispatch()
 	p.PopAll("G", "T", 2, func(*protocol.Message, *protocol.PopInfo) {}, "queueId", "0", "invisibleTime", "1")
 	p.reviveUntil("%RETRY%G_T", 2)
@@ -169,10 +174,13 @@ func TestMetricsOfAnyName(t *testing.T) {
 		t.Errorf("send back: %d %s", resp.Status, resp.Remark)
 	}
 	in := strconv.FormatInt(time.Now().Add(time.Hour).Truncate(time.Second).UnixMilli(), 10)
-	p.Send(meta.TopicTimer, 0, "body", props(protocol.PropTimerOutMs, in, protocol.PropRealTopic, "\xff", protocol.PropRealQueueID, "0"))
+	p.Send(meta.TopicTimer, 0, "body",
+		props(protocol.PropTimerOutMs, in, protocol.PropRealTopic, "\xff", protocol.PropRealQueueID, "0"))
 	eventually(t, "the timer to know its message", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	got := exportertest.Fetch(t, p.b.exporter.Addr())
-	for _, name := range []string{"rocketmq_send_to_dlq_messages_total", "rocketmq_timing_messages", "rocketmq_timer_enqueue_total"} {
+	for _, name := range []string{
+		"rocketmq_send_to_dlq_messages_total", "rocketmq_timing_messages", "rocketmq_timer_enqueue_total",
+	} {
 		if n := got.Value(name, "topic=\uFFFD"); n != 1 {
 			t.Errorf("%s is %v, want 1", name, n)
 		}

@@ -86,7 +86,8 @@ func TestPullRejections(t *testing.T) {
 	} {
 		got := p.Pull(tc.h)
 		if got.Code != tc.code || got.Header.ForbiddenType != tc.forbidden || got.Remark == "" {
-			t.Errorf("%s: code %d, forbidden type %d, %q; want %d, %d", tc.name, got.Code, got.Header.ForbiddenType, got.Remark, tc.code, tc.forbidden)
+			t.Errorf("%s: code %d, forbidden type %d, %q; want %d, %d", tc.name, got.Code, got.Header.ForbiddenType, got.Remark,
+				tc.code, tc.forbidden)
 		}
 	}
 	if got := p.Pull(sub("joined", "T", 5)); got.Code != 0 {
@@ -107,7 +108,8 @@ func TestPullFields(t *testing.T) {
 	}
 	for i := 0; i < len(required); i += 2 {
 		left := append(append([]string(nil), required[:i]...), required[i+2:]...)
-		if resp := p.Call(protocol.CodePullMessage, fields(left...), nil); resp.Status != 1 || !strings.Contains(resp.Remark, required[i]) {
+		if resp := p.Call(protocol.CodePullMessage, fields(left...), nil); resp.Status != 1 ||
+			!strings.Contains(resp.Remark, required[i]) {
 			t.Errorf("without %s: code %d %q", required[i], resp.Status, resp.Remark)
 		}
 	}
@@ -252,7 +254,8 @@ func TestResetIsPulledOnce(t *testing.T) {
 	k := protocol.TopicGroup{Topic: "T", Group: "g"}
 	p.b.tables.Groups.GetOrCreate("g")
 	p.b.tables.Offsets.SetReset(k, 0, 1)
-	commit := p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", "3"), nil)
+	commit := p.MustCall(protocol.CodeUpdateConsumerOffset,
+		fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", "3"), nil)
 	if commit.Remark != "Offset has been previously reset" {
 		t.Errorf("commit during a reset: %q", commit.Remark)
 	}
@@ -284,7 +287,8 @@ func TestRecreatedTopic(t *testing.T) {
 	p.MustCall(protocol.CodeDeleteTopicInBroker, fields("topic", "T"), nil)
 	p.Send("T", 0, "new", "")
 	p.PullAll("T", 0, 1)
-	p.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", number(next)), nil)
+	p.MustCall(protocol.CodeUpdateConsumerOffset,
+		fields("consumerGroup", "g", "topic", "T", "queueId", "0", "commitOffset", number(next)), nil)
 	if got := p.Pull(brokertest.PullHeader("g", "T", 0, next, 0, "*")); got.Code != 21 || got.Header.NextBeginOffset != 0 {
 		t.Errorf("pull from %d: code %d %s, next %d, want 0", next, got.Code, got.Remark, got.Header.NextBeginOffset)
 	}
@@ -360,7 +364,8 @@ func TestQueries(t *testing.T) {
 	sent := p.Send("T", 0, "wanted", props("KEYS", "k1 k2"))
 	p.PullAll("T", 0, 1)
 	query := func(key string, extra ...string) *protocol.Command {
-		f := fields(append([]string{"topic", "T", "key", key, "maxNum", "5", "beginTimestamp", "0", "endTimestamp", "9999999999999"}, extra...)...)
+		f := fields(append([]string{"topic", "T", "key", key, "maxNum", "5", "beginTimestamp", "0", "endTimestamp", "9999999999999"},
+			extra...)...)
 		return p.Call(protocol.CodeQueryMessage, f, nil)
 	}
 	for _, key := range []string{"k1", "k2", sent.TransactionID} {

@@ -83,7 +83,8 @@ func TestZone(t *testing.T) {
 	eventually(t, "the broker in the routes", func() bool { return p.route(names, protocol.TopicAutoCreate) != nil })
 	for zone, want := range map[string]int{"a": 1, "b": 0} {
 		resp, err := p.Conn.Invoke(t.Context(), names.Addr().String(), &protocol.Command{
-			Code: protocol.CodeGetRouteInfoByTopic, Fields: fields("topic", protocol.TopicAutoCreate, "__ZONE_MODE", "true", "__ZONE_NAME", zone),
+			Code: protocol.CodeGetRouteInfoByTopic, Fields: fields("topic", protocol.TopicAutoCreate, "__ZONE_MODE", "true",
+				"__ZONE_NAME", zone),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -125,7 +126,9 @@ func TestOtherNameServers(t *testing.T) {
 	p := startPeer(t, func(c *Config) { c.NamesrvAddr = old.Addr().String() + ";" + kept.Addr().String() })
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, fmt.Appendf(nil, "namesrvAddr=%s;%s\n", kept.Addr(), added.Addr()))
 	p.Send("T", 0, "m", "")
-	eventually(t, "the name servers of now know the topic", func() bool { return p.route(kept, "T") != nil && p.route(added, "T") != nil })
+	eventually(t, "the name servers of now know the topic", func() bool {
+		return p.route(kept, "T") != nil && p.route(added, "T") != nil
+	})
 	if p.route(old, "T") != nil {
 		t.Error("the one that is left out is told of new topics")
 	}
@@ -189,7 +192,8 @@ func TestRegisteredPermission(t *testing.T) {
 		got := p.route(names, "T")
 		return len(got) == 1 && got[0].Perm == 4
 	})
-	if resp := p.Call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerConfigPath=/x\n")); resp.Status != protocol.RespNoPermission {
+	if resp := p.Call(protocol.CodeUpdateBrokerConfig, nil,
+		[]byte("brokerConfigPath=/x\n")); resp.Status != protocol.RespNoPermission {
 		t.Errorf("blacklisted key: code %d", resp.Status)
 	}
 }
@@ -210,7 +214,9 @@ func TestLongRegistration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if flag, _ := protocol.HeaderFields(cmd.Header).Get("compressed"); flag != "true" || len(cmd.Body) > protocol.MaxFrame || len(got.TopicConfigs.TopicConfigTable) != len(all) {
-		t.Errorf("compressed=%s, %d bytes with %d topics, want %d", flag, len(cmd.Body), len(got.TopicConfigs.TopicConfigTable), len(all))
+	if flag, _ := protocol.HeaderFields(cmd.Header).Get("compressed"); flag != "true" ||
+		len(cmd.Body) > protocol.MaxFrame || len(got.TopicConfigs.TopicConfigTable) != len(all) {
+		t.Errorf("compressed=%s, %d bytes with %d topics, want %d", flag, len(cmd.Body),
+			len(got.TopicConfigs.TopicConfigTable), len(all))
 	}
 }

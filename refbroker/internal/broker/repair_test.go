@@ -120,12 +120,13 @@ func (p *peer) wantIntact(want []protocol.Message) {
 // awaitDamageMetrics waits until the three metrics of damage have these values.
 func (p *peer) awaitDamageMetrics(damagedBytes, repairedBytes, lostMessages int32) {
 	p.T.Helper()
-	eventually(p.T, fmt.Sprint(damagedBytes, " damaged bytes, ", repairedBytes, " repaired bytes, ", lostMessages, " lost messages"), func() bool {
-		s := exportertest.Fetch(p.T, p.b.exporter.Addr())
-		return s.Value("rocketmq_storage_damaged_bytes") == float64(damagedBytes) &&
-			s.Value("rocketmq_storage_repaired_bytes") == float64(repairedBytes) &&
-			s.Value("rocketmq_storage_lost_messages") == float64(lostMessages)
-	})
+	eventually(p.T,
+		fmt.Sprint(damagedBytes, " damaged bytes, ", repairedBytes, " repaired bytes, ", lostMessages, " lost messages"), func() bool {
+			s := exportertest.Fetch(p.T, p.b.exporter.Addr())
+			return s.Value("rocketmq_storage_damaged_bytes") == float64(damagedBytes) &&
+				s.Value("rocketmq_storage_repaired_bytes") == float64(repairedBytes) &&
+				s.Value("rocketmq_storage_lost_messages") == float64(lostMessages)
+		})
 }
 
 // TestSafeGroupRepairsMaster: one bit flips in the log of the master of a stopped group. The group becomes available again,
@@ -224,7 +225,8 @@ func TestSyncMasterRepairsFromSlave(t *testing.T) {
 				t.Fatal(err)
 			}
 			master = newPeer(t, b)
-			if got := master.Pull(brokertest.PullHeader("reader", "T", 0, 100, 0, "*")); len(got.Messages) > 0 || got.Header.NextBeginOffset != 100 {
+			if got := master.Pull(brokertest.PullHeader("reader", "T", 0, 100, 0, "*")); len(got.Messages) > 0 ||
+				got.Header.NextBeginOffset != 100 {
 				t.Errorf("a pull of the damaged message gets %v %q, and continues at %d", got.Code, got.Bodies(), got.Header.NextBeginOffset)
 			}
 			master.awaitDamageMetrics(sent[100].StoreSize, 0, 0)
@@ -279,7 +281,8 @@ func TestFrozenSlaves(t *testing.T) {
 	}
 	checkHidden := func() {
 		t.Helper()
-		if got := master.Pull(brokertest.PullHeader("reader", "T", 0, 0, 0, "*")); len(got.Messages) != 1 || got.Header.NextBeginOffset != 1 {
+		if got := master.Pull(brokertest.PullHeader("reader", "T", 0, 0, 0, "*")); len(got.Messages) != 1 ||
+			got.Header.NextBeginOffset != 1 {
 			t.Fatalf("a consumer gets %q, and continues at %d", got.Bodies(), got.Header.NextBeginOffset)
 		}
 	}

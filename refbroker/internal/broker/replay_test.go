@@ -71,7 +71,8 @@ func TestPasswordsNeedAuthentication(t *testing.T) {
 		if got := string(p.MustCall(protocol.CodeAuthListUser, f, nil).Body); strings.Contains(got, "-secret") {
 			t.Errorf("listUser with %v: %s", f, got)
 		}
-		if p.Call(protocol.CodeAuthCreateUser, append(f, fields("username", "eve")...), &protocol.UserInfo{Password: "x", UserType: "Super"}).Status == protocol.RespSuccess {
+		if p.Call(protocol.CodeAuthCreateUser, append(f, fields("username", "eve")...),
+			&protocol.UserInfo{Password: "x", UserType: "Super"}).Status == protocol.RespSuccess {
 			t.Errorf("createUser with %v creates a superuser", f)
 		}
 	}
@@ -87,7 +88,8 @@ func TestSignatureIsNotRelayed(t *testing.T) {
 		seen <- r.Fields
 		r.Reply(r.Response())
 	})
-	eve.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g"}}})
+	eve.MustCall(protocol.CodeHeartBeat, nil,
+		&protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g"}}})
 	p.as("root").MustCall(protocol.CodeGetConsumerRunningInfo, fields("consumerGroup", "g", "clientId", "c"), nil)
 	if got := p.Call(protocol.CodeAuthListUser, <-seen, nil); got.Status != protocol.RespNoPermission {
 		t.Errorf("replayed as listUser: code %d %s", got.Status, got.Body)
@@ -101,7 +103,10 @@ func TestRequireBinding(t *testing.T) {
 	if got := p.as("node").Call(protocol.CodeAuthListUser, nil, nil); got.Status != protocol.RespNoPermission {
 		t.Errorf("a plain signature: code %d %s", got.Status, got.Body)
 	}
-	create := &protocol.Command{Code: protocol.CodeAuthCreateUser, Fields: fields("username", "alice", "empty", ""), Body: []byte(`{"password":"alice-secret"}`)}
+	create := &protocol.Command{
+		Code: protocol.CodeAuthCreateUser, Fields: fields("username", "alice", "empty", ""),
+		Body: []byte(`{"password":"alice-secret"}`),
+	}
 	if got := p.Invoke(p.capture(create)); got.Status != protocol.RespSuccess {
 		t.Errorf("a bound signature: code %d %s", got.Status, got.Remark)
 	}

@@ -60,7 +60,8 @@ func (q *requester) do(code protocol.RequestCode, f protocol.Fields, body []byte
 func (p *peer) reply(v2 bool, h *protocol.SendMessageRequestHeader, body string) *protocol.Command {
 	p.T.Helper()
 	cmd := &protocol.Command{
-		Code: protocol.CodeSendReplyMessage, Language: protocol.LanguageGo, Version: protocol.Version, Header: h.V1(), Body: []byte(body),
+		Code: protocol.CodeSendReplyMessage, Language: protocol.LanguageGo, Version: protocol.Version, Header: h.V1(),
+		Body: []byte(body),
 	}
 	if v2 {
 		cmd.Code = protocol.CodeSendReplyMessageV2
@@ -70,7 +71,8 @@ func (p *peer) reply(v2 bool, h *protocol.SendMessageRequestHeader, body string)
 }
 
 func replyHeader(to string, more ...string) *protocol.SendMessageRequestHeader {
-	return brokertest.SendHeader(replyTopic, 0, props(append([]string{protocol.PropMessageType, protocol.ReplyMessageType, protocol.PropReplyToClient, to}, more...)...))
+	return brokertest.SendHeader(replyTopic, 0,
+		props(append([]string{protocol.PropMessageType, protocol.ReplyMessageType, protocol.PropReplyToClient, to}, more...)...))
 }
 
 // TestReply: a reply is pushed to the client that waits for it, and stored.
@@ -90,7 +92,8 @@ func TestReply(t *testing.T) {
 		}
 		stored := p.PullAll(replyTopic, 0, n+1)[n]
 		want := protocol.SendMessageResponseHeader{
-			MsgID: protocol.OffsetMsgID(p.b.store.Host(), stored.PhysicalOffset), QueueOffset: int64(n), Region: "DefaultRegion", TraceOn: true,
+			MsgID: protocol.OffsetMsgID(p.b.store.Host(), stored.PhysicalOffset), QueueOffset: int64(n), Region: "DefaultRegion",
+			TraceOn: true,
 		}
 		if d := cmp.Diff(want, out, cmpopts.EquateComparable(netip.AddrPort{})); d != "" {
 			t.Errorf("response: %s", d)
@@ -103,14 +106,17 @@ func TestReply(t *testing.T) {
 		when, _ := protocol.Property(got.Properties, protocol.PropPushReplyTime)
 		marked := props(protocol.PropMessageType, "reply", protocol.PropReplyToClient, "asks", protocol.PropCorrelationID, "c",
 			protocol.PropMsgRegion, "DefaultRegion", protocol.PropTraceOn, "true")
-		if d := cmp.Diff(marked+props(protocol.PropPushReplyTime, when), got.Properties); d != "" || when != strconv.FormatInt(got.StoreTimestamp, 10) {
+		if d := cmp.Diff(marked+props(protocol.PropPushReplyTime, when), got.Properties); d != "" ||
+			when != strconv.FormatInt(got.StoreTimestamp, 10) {
 			t.Errorf("pushed properties: %s", d)
 		}
 		h.Properties = got.Properties
-		if d := cmp.Diff(*h, got.SendMessageRequestHeader); d != "" || got.StoreHost != p.b.Addr() || got.BornHost != stored.BornHost.String() {
+		if d := cmp.Diff(*h, got.SendMessageRequestHeader); d != "" || got.StoreHost != p.b.Addr() ||
+			got.BornHost != stored.BornHost.String() {
 			t.Errorf("pushed: %s, %+v", d, got)
 		}
-		if stored.Properties != withChecksum(marked, stored.Properties) || stored.SysFlag != 0 || stored.Flag != 7 || string(stored.Body) != "answer" {
+		if stored.Properties != withChecksum(marked, stored.Properties) || stored.SysFlag != 0 || stored.Flag != 7 ||
+			string(stored.Body) != "answer" {
 			t.Errorf("stored %+v", stored)
 		}
 	}
@@ -147,7 +153,8 @@ func TestReplyFailures(t *testing.T) {
 		{"later", "b", replyHeader("takes", protocol.PropDelay, "99"), 0, "", true},
 		{"too large for the log", string(large), replyHeader("takes"), 0, "", false},
 		{"too late for the timer", "b", replyHeader("takes", protocol.PropTimerDelaySec, "999999999"), 0, "", false},
-		{"no level", "b", replyHeader("takes", protocol.PropDelay, "soon"), 1, "the property DELAY is no number, want the level of a delay", false},
+		{"no level", "b", replyHeader("takes", protocol.PropDelay, "soon"), 1,
+			"the property DELAY is no number, want the level of a delay", false},
 		{"no body", "", replyHeader("takes"), 1, "the message has no body", false},
 		{"any queue", "b", func() *protocol.SendMessageRequestHeader {
 			h := replyHeader("takes")
@@ -173,7 +180,9 @@ func TestReplyFailures(t *testing.T) {
 	if resp := p.reply(false, replyHeader("leaves"), "b"); resp.Status != 1 {
 		t.Errorf("to a client without producers: %d %q", resp.Status, resp.Remark)
 	}
-	for id, want := range map[string]bool{"takes": true, "refuses": true, "other": true, "leaves": false, "renamed": false, "gone": false} {
+	for id, want := range map[string]bool{
+		"takes": true, "refuses": true, "other": true, "leaves": false, "renamed": false, "gone": false,
+	} {
 		if got := p.b.clients.Registry.ReplyConn(id) != nil; got != want {
 			t.Errorf("client %s can get replies: %t", id, got)
 		}

@@ -91,7 +91,8 @@ func TestSendBackRejections(t *testing.T) {
 	none := protocol.NewSubscriptionGroupConfig("none")
 	none.RetryQueueNums = 0
 	long := strings.Repeat("g", protocol.MaxGroupName-len(protocol.PrefixRetry))
-	p.b.tables.Groups.Update(none, protocol.NewSubscriptionGroupConfig(long), protocol.NewSubscriptionGroupConfig("g"), protocol.NewSubscriptionGroupConfig("reader"),
+	p.b.tables.Groups.Update(none, protocol.NewSubscriptionGroupConfig(long), protocol.NewSubscriptionGroupConfig("g"),
+		protocol.NewSubscriptionGroupConfig("reader"),
 		protocol.NewSubscriptionGroupConfig("of/Java")) // which checks no name
 	p.Send("T", 0, "m", "")
 	m := p.PullAll("T", 0, 1)[0]
@@ -104,7 +105,8 @@ func TestSendBackRejections(t *testing.T) {
 	if resp := p.sendBack(&m, "none", 0); resp.Status != 0 || p.b.tables.Topics.Get("%RETRY%none") != nil {
 		t.Errorf("group without retries: code %d", resp.Status)
 	}
-	if resp := p.sendBack(&protocol.Message{PhysicalOffset: 1 << 40}, "g", 0); resp.Status != 1 || !strings.Contains(resp.Remark, "look message by offset failed") {
+	if resp := p.sendBack(&protocol.Message{PhysicalOffset: 1 << 40}, "g", 0); resp.Status != 1 ||
+		!strings.Contains(resp.Remark, "look message by offset failed") {
 		t.Errorf("no such message: code %d %s", resp.Status, resp.Remark)
 	}
 	if resp := p.sendBack(&m, "g", -1); resp.Status != 0 {
@@ -129,7 +131,8 @@ func TestSendToRetryTopic(t *testing.T) {
 	if resp := p.TrySend(h, "often"); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
 	}
-	p.MustCall(protocol.CodeLockBatchMQ, nil, &protocol.LockBatchBody{ConsumerGroup: "ordered", ClientID: "c1", MQSet: []protocol.MessageQueue{{Topic: "T"}}})
+	p.MustCall(protocol.CodeLockBatchMQ, nil,
+		&protocol.LockBatchBody{ConsumerGroup: "ordered", ClientID: "c1", MQSet: []protocol.MessageQueue{{Topic: "T"}}})
 	h = brokertest.SendHeader("%RETRY%ordered", 0, "")
 	if resp := p.TrySend(h, "ordered"); resp.Status != 0 {
 		t.Fatalf("code %d %s", resp.Status, resp.Remark)
@@ -255,7 +258,10 @@ func TestDelayedBeforeReplicas(t *testing.T) {
 // TestGroupNameWithAt: the offset of such a group in its retry topic survives the key topic@group.
 func TestGroupNameWithAt(t *testing.T) {
 	t.Parallel()
-	for _, want := range []protocol.TopicGroup{{Topic: "%RETRY%a@b", Group: "a@b"}, {Topic: "%RETRY%a@b_T", Group: "a@b"}, {Topic: "%DLQ%a@b", Group: "a@b"}, {Topic: "%RETRY%a", Group: "b@c"}, {Topic: "T", Group: "a@b"}} {
+	for _, want := range []protocol.TopicGroup{
+		{Topic: "%RETRY%a@b", Group: "a@b"}, {Topic: "%RETRY%a@b_T", Group: "a@b"}, {Topic: "%DLQ%a@b", Group: "a@b"},
+		{Topic: "%RETRY%a", Group: "b@c"}, {Topic: "T", Group: "a@b"},
+	} {
 		if topic, group, _ := protocol.CutOffsetKey(want.String()); (protocol.TopicGroup{Topic: topic, Group: group}) != want {
 			t.Errorf("%s is read as topic %s and group %s", want, topic, group)
 		}
@@ -295,7 +301,8 @@ func TestSendBackOfReplacedMessage(t *testing.T) {
 	}
 }
 
-// TestSendBackOfReplacedMessageWithoutKey: a message without a UNIQ_KEY is not the one that a consumer has read from another master.
+// TestSendBackOfReplacedMessageWithoutKey: a message without a UNIQ_KEY is not the one that a consumer has read from
+// another master.
 func TestSendBackOfReplacedMessageWithoutKey(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t)
@@ -303,7 +310,9 @@ func TestSendBackOfReplacedMessageWithoutKey(t *testing.T) {
 	stored := p.b.store.Append(&protocol.Message{Topic: "T", Body: []byte("no key")})
 	m := p.PullAll("T", 0, 2)[1]
 	formerMaster := netip.MustParseAddrPort("192.0.2.1:10911")
-	for host, want := range map[netip.AddrPort]protocol.ResponseCode{m.StoreHost: protocol.RespSuccess, formerMaster: protocol.RespSystemError} {
+	for host, want := range map[netip.AddrPort]protocol.ResponseCode{
+		m.StoreHost: protocol.RespSuccess, formerMaster: protocol.RespSystemError,
+	} {
 		if resp := p.sendBack(&m, "g", 1, "originMsgId", protocol.OffsetMsgID(host, stored.PhysicalOffset)); resp.Status != want {
 			t.Errorf("read from %s: code %d %s, want %d", host, resp.Status, resp.Remark, want)
 		}

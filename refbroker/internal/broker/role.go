@@ -70,16 +70,19 @@ func (b *Broker) BecomeMaster(epoch int32, before func()) error {
 	return nil
 }
 
-// clampOffsets moves committed offsets back to the end of their queues. An offset is past the end if the log has lost records, and
-// its group would then skip the new records that get the same offsets. The corrected offsets are saved at once, because by the
-// time of a crash the queues may have grown past the old offsets.
+// clampOffsets moves committed offsets back to the end of their queues. An offset is past the end if the log has lost
+// records, and its group would then skip the new records that get the same offsets. The corrected offsets are saved at
+// once, because by the time of a crash the queues may have grown past the old offsets.
 //
 // If the log cannot have lost anything, a user has set such an offset on purpose, and it stays, as in Java.
 func (b *Broker) clampOffsets() {
 	topics := b.tables.Topics
 	offsets := b.tables.Offsets
 	revive := protocol.TopicGroup{Topic: topics.ReviveTopic(), Group: pop.ReviveGroup}
-	groups := []protocol.TopicGroup{revive, {Topic: protocol.TopicHalf, Group: txn.SystemGroup}, {Topic: protocol.TopicOpHalf, Group: txn.SystemGroup}}
+	groups := []protocol.TopicGroup{revive, {Topic: protocol.TopicHalf, Group: txn.SystemGroup}, {
+		Topic: protocol.TopicOpHalf,
+		Group: txn.SystemGroup,
+	}}
 	if !b.store.StoppedCleanly() || b.cfg.Get().EnableControllerMode {
 		groups = offsets.Keys()
 	}

@@ -17,7 +17,9 @@ func TestSendRejections(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.MaxMessageSize = 1 << 20 })
 	p.b.tables.Topics.Update(
-		protocol.TopicConfig{TopicName: "C", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Attributes: map[string]string{"cleanup.policy": "COMPACTION"}},
+		protocol.TopicConfig{
+			TopicName: "C", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Attributes: map[string]string{"cleanup.policy": "COMPACTION"},
+		},
 		protocol.TopicConfig{TopicName: "Closed", ReadQueueNums: 2, WriteQueueNums: 0, Perm: 6},
 		protocol.TopicConfig{TopicName: "NoTemplate", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6},
 	)
@@ -34,7 +36,8 @@ func TestSendRejections(t *testing.T) {
 		{"blank topic", brokertest.SendHeader(" ", 0, ""), "b", 29, "The specified topic is blank."},
 		{"illegal topic", brokertest.SendHeader("a b", 0, ""), "b", 29, "contains illegal characters"},
 		{"long topic", brokertest.SendHeader(long, 0, ""), "b", 29, "longer than topic max length"},
-		{"schedule topic", brokertest.SendHeader("SCHEDULE_TOPIC_XXXX", 99, ""), "b", 16, "Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden."},
+		{"schedule topic", brokertest.SendHeader("SCHEDULE_TOPIC_XXXX", 99, ""), "b", 16,
+			"Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden."},
 		{"half topic", brokertest.SendHeader("RMQ_SYS_TRANS_HALF_TOPIC", 0, ""), "b", 16, "is forbidden"},
 		{"op topic", brokertest.SendHeader("RMQ_SYS_TRANS_OP_HALF_TOPIC", 0, ""), "b", 16, "is forbidden"},
 		{"max checks topic", brokertest.SendHeader("TRANS_CHECK_MAX_TIME_TOPIC", 0, ""), "b", 16, "is forbidden"},
@@ -42,10 +45,12 @@ func TestSendRejections(t *testing.T) {
 		{"moved topic", brokertest.SendHeader("OFFSET_MOVED_EVENT", 0, ""), "b", 16, "is forbidden"},
 		{"no template", withTemplate("NoTemplate"), "b", 17, "topic[new] not exist, apply first please!"},
 		{"unknown template", withTemplate("nowhere"), "b", 17, "not exist"},
-		{"queue too high", brokertest.SendHeader("C", 1, ""), "b", 29, "request queueId[1] is illegal, TopicConfig [topicName=C, readQueueNums=1, writeQueueNums=1, perm=RW-"},
+		{"queue too high", brokertest.SendHeader("C", 1, ""), "b", 29,
+			"request queueId[1] is illegal, TopicConfig [topicName=C, readQueueNums=1, writeQueueNums=1, perm=RW-"},
 		{"no queue to choose", brokertest.SendHeader("Closed", -1, ""), "b", 1, "has no queue to write to"},
 		{"compaction without key", brokertest.SendHeader("C", 0, ""), "b", 13, "Required message key is missing"},
-		{"body too big", brokertest.SendHeader("Big", 0, ""), big, 13, "msg body length limit 1048576B, msg properties length limit 32KB."},
+		{"body too big", brokertest.SendHeader("Big", 0, ""), big, 13,
+			"msg body length limit 1048576B, msg properties length limit 32KB."},
 		{"properties too big", brokertest.SendHeader("Big", 0, props("p", strings.Repeat("v", 32760))), "b", 13, "limit 32KB"},
 		{"retry of an illegal group", brokertest.SendHeader("%RETRY%", 0, ""), "b", 26, "subscription group not exist"},
 	} {
@@ -75,7 +80,8 @@ func withTemplate(name string) *protocol.SendMessageRequestHeader {
 func TestSendBeforeAllowed(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.StartAcceptSendRequest = time.Now().Add(time.Hour).UnixMilli() })
-	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "b"); resp.Status != 1 || !strings.HasPrefix(resp.Remark, "broker unable to service, until ") {
+	if resp := p.TrySend(brokertest.SendHeader("T", 0, ""), "b"); resp.Status != 1 ||
+		!strings.HasPrefix(resp.Remark, "broker unable to service, until ") {
 		t.Errorf("code %d %q", resp.Status, resp.Remark)
 	}
 }
@@ -86,7 +92,8 @@ func TestReadOnlyBroker(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.BrokerPermission = protocol.PermRead })
 	p.b.tables.Topics.Update(protocol.TopicConfig{TopicName: "Ord", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, Order: true})
-	if resp := p.TrySend(brokertest.SendHeader("Ord", 0, ""), "b"); resp.Status != 16 || resp.Remark != "the broker[127.0.0.1] sending message is forbidden" {
+	if resp := p.TrySend(brokertest.SendHeader("Ord", 0, ""), "b"); resp.Status != 16 ||
+		resp.Remark != "the broker[127.0.0.1] sending message is forbidden" {
 		t.Errorf("ordered topic: code %d %q", resp.Status, resp.Remark)
 	}
 	p.Send("Any", 0, "b", "")
@@ -139,10 +146,14 @@ func TestStoredProperties(t *testing.T) {
 		c.RegionID = "here"
 	})
 	for i, tc := range []struct{ name, sent, want string }{
-		{"plain", props("a", "1"), props("a", "1", "MSG_REGION", "here", "TRACE_ON", "false", "CLUSTER", "DefaultCluster", "UNIQ_KEY", "*")},
-		{"no separator at the end", "a\x011", props("a", "1", "MSG_REGION", "here", "TRACE_ON", "false", "CLUSTER", "DefaultCluster", "UNIQ_KEY", "*")},
-		{"own key kept", props("UNIQ_KEY", "mine"), props("UNIQ_KEY", "mine", "MSG_REGION", "here", "TRACE_ON", "false", "CLUSTER", "DefaultCluster")},
-		{"broker's replaced", props("MSG_REGION", "x", "POP_CK", "y", "a", "1", "CLUSTER", "z"), props("a", "1", "MSG_REGION", "here", "TRACE_ON", "false", "CLUSTER", "DefaultCluster", "UNIQ_KEY", "*")},
+		{"plain", props("a", "1"),
+			props("a", "1", "MSG_REGION", "here", "TRACE_ON", "false", "CLUSTER", "DefaultCluster", "UNIQ_KEY", "*")},
+		{"no separator at the end", "a\x011",
+			props("a", "1", "MSG_REGION", "here", "TRACE_ON", "false", "CLUSTER", "DefaultCluster", "UNIQ_KEY", "*")},
+		{"own key kept", props("UNIQ_KEY", "mine"),
+			props("UNIQ_KEY", "mine", "MSG_REGION", "here", "TRACE_ON", "false", "CLUSTER", "DefaultCluster")},
+		{"broker's replaced", props("MSG_REGION", "x", "POP_CK", "y", "a", "1", "CLUSTER", "z"),
+			props("a", "1", "MSG_REGION", "here", "TRACE_ON", "false", "CLUSTER", "DefaultCluster", "UNIQ_KEY", "*")},
 	} {
 		topic := fmt.Sprint("T", i)
 		p.Send(topic, 0, "b", tc.sent)
@@ -186,7 +197,8 @@ func TestBatch(t *testing.T) {
 		}
 		tag, _ := protocol.Property(m.Properties, "TAGS")
 		common, _ := protocol.Property(m.Properties, "b")
-		if string(m.Body) != fmt.Sprint("m", i) || m.Flag != int32(i) || tag != fmt.Sprint("t", i) || common != "common" || m.QueueOffset != int64(i) {
+		if string(m.Body) != fmt.Sprint("m", i) || m.Flag != int32(i) || tag != fmt.Sprint("t", i) || common != "common" ||
+			m.QueueOffset != int64(i) {
 			t.Errorf("message %d: %+v", i, m)
 		}
 	}
@@ -246,7 +258,9 @@ func TestSyncFlush(t *testing.T) {
 	const n = 200
 	done := make(chan string, n)
 	for i := range n {
-		cmd := &protocol.Command{Code: protocol.CodeSendMessageV2, Header: brokertest.SendHeader("T", 0, ""), Body: fmt.Append(nil, "m", i)}
+		cmd := &protocol.Command{
+			Code: protocol.CodeSendMessageV2, Header: brokertest.SendHeader("T", 0, ""), Body: fmt.Append(nil, "m", i),
+		}
 		err := p.Conn.Go(p.b.Addr(), cmd, func(resp *protocol.Command, err error) {
 			switch {
 			case err != nil:

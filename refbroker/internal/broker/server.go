@@ -60,7 +60,9 @@ func (b *Broker) setHandlers() {
 // routeOf is the routing table: where the handler of a request code runs, and whether only the main
 // port serves it. Inline and Recycled requests are reused after the response, so their handlers must
 // clone every string that they keep.
-func routeOf(code protocol.RequestCode, p *config.Pools, isQuickPull func(*remoting.Request) bool) (_ []remoting.RouteOption, mainOnly bool) {
+func routeOf(
+	code protocol.RequestCode, p *config.Pools, isQuickPull func(*remoting.Request) bool,
+) (_ []remoting.RouteOption, mainOnly bool) {
 	on := func(pool *remoting.Pool, more ...remoting.RouteOption) []remoting.RouteOption {
 		return append(more, remoting.On(pool))
 	}

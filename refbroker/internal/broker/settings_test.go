@@ -58,7 +58,8 @@ func TestUpdatesWithoutEffect(t *testing.T) {
 		c.AdvertisedPort = 7
 	})
 	for setting, remark := range map[string]string{
-		"autoCreateTopicEnable=true": "false at the start", "timerWheelEnable=true": "false at the start", "listenPort=8": "change advertisedPort",
+		"autoCreateTopicEnable=true": "false at the start", "timerWheelEnable=true": "false at the start",
+		"listenPort=8": "change advertisedPort",
 	} {
 		if err := p.b.cfg.Update(mustParse(t, setting)); err == nil || !strings.Contains(err.Error(), remark) {
 			t.Errorf("%s: %v", setting, err)
@@ -96,7 +97,8 @@ func TestJavaSettings(t *testing.T) {
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.HasPrefix(b.Addr(), "[fd00::5]:") || !strings.HasPrefix(b.role.HAAddr(), "[fd00::6]:") || b.store.Host().Addr() != netip.MustParseAddr("fd00::5") {
+	if !strings.HasPrefix(b.Addr(), "[fd00::5]:") || !strings.HasPrefix(b.role.HAAddr(), "[fd00::6]:") ||
+		b.store.Host().Addr() != netip.MustParseAddr("fd00::5") {
 		t.Errorf("addresses %s, %s and %s", b.Addr(), b.role.HAAddr(), b.store.Host())
 	}
 	if b.transport.Idle >= 0 {

@@ -55,11 +55,14 @@ func TestSlave(t *testing.T) {
 	if records, next, err := slave.b.replica.FetchCompacted("T", 1, 3); len(records) > 0 || next != store.NoLimit || err != nil {
 		t.Errorf("after the last message: %d bytes, go on at %d, %v", len(records), next, err)
 	}
-	master.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T", "queueId", "1", "commitOffset", "2"), nil)
+	master.MustCall(protocol.CodeUpdateConsumerOffset,
+		fields("consumerGroup", "reader", "topic", "T", "queueId", "1", "commitOffset", "2"), nil)
 	master.Send("T2", 0, "m", "")
-	master.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "reader", "topic", "T2", "queueId", "0", "commitOffset", "1"), nil)
+	master.MustCall(protocol.CodeUpdateConsumerOffset,
+		fields("consumerGroup", "reader", "topic", "T2", "queueId", "0", "commitOffset", "1"), nil)
 	eventually(t, "offsets on the slave", func() bool {
-		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "reader"}, 1) == 2 && slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T2", Group: "reader"}, 0) == 1
+		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "reader"}, 1) == 2 &&
+			slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T2", Group: "reader"}, 0) == 1
 	})
 	master.MustCall(protocol.CodeDeleteTopicInBroker, fields("topic", "T2"), nil)
 	eventually(t, "no offset of a deleted topic on the slave", func() bool {
@@ -140,7 +143,8 @@ func TestSlaveDeletesOrphanQueues(t *testing.T) {
 	}
 	eventually(t, "the queue of the record", func() bool { return master.b.store.MaxOffset("Gone", 0) == 1 })
 	eventually(t, "all but the forgotten topic", func() bool {
-		return slave.b.store.Stats().Dispatched == master.b.store.MaxPhysical() && slices.Equal(slave.b.store.Topics(), []string{protocol.TopicSchedule, "T"})
+		return slave.b.store.Stats().Dispatched == master.b.store.MaxPhysical() &&
+			slices.Equal(slave.b.store.Topics(), []string{protocol.TopicSchedule, "T"})
 	})
 }
 
@@ -162,7 +166,8 @@ func TestMasterWithoutItsStore(t *testing.T) {
 	}))
 	eventually(t, "slave connected", func() bool { return master.b.ha.Status().InSync == 1 })
 	master.Send("T", 0, "m", "")
-	master.MustCall(protocol.CodeUpdateConsumerOffset, fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
+	master.MustCall(protocol.CodeUpdateConsumerOffset,
+		fields("consumerGroup", "TOOLS_CONSUMER", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
 	offset := func() int64 {
 		return slave.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0)
 	}
@@ -173,7 +178,8 @@ func TestMasterWithoutItsStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	master = startWith(t, cfg)
-	if at := master.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"}, 0); master.b.tables.Topics.Get("T") == nil || at != 1 {
+	if at := master.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "TOOLS_CONSUMER"},
+		0); master.b.tables.Topics.Get("T") == nil || at != 1 {
 		t.Errorf("without its tables the master has topic %v and offset %d", master.b.tables.Topics.Get("T"), at)
 	}
 	master.close()
@@ -182,10 +188,13 @@ func TestMasterWithoutItsStore(t *testing.T) {
 	startWith(t, cfg)
 	for range 2 { // between two attempts to copy the log, the slave would copy the tables
 		began := time.Now().UnixMilli()
-		eventually(t, "the slave has told the master where its log ends", func() bool { return slave.b.ha.Status().Client.LastWrite > began })
+		eventually(t, "the slave has told the master where its log ends", func() bool {
+			return slave.b.ha.Status().Client.LastWrite > began
+		})
 	}
 	if slave.b.tables.Topics.Get("T") == nil || slave.b.store.MaxOffset("T", 0) != 1 || offset() != 1 {
-		t.Errorf("the slave has topic %v, %d messages and offset %d", slave.b.tables.Topics.Get("T"), slave.b.store.MaxOffset("T", 0), offset())
+		t.Errorf("the slave has topic %v, %d messages and offset %d", slave.b.tables.Topics.Get("T"),
+			slave.b.store.MaxOffset("T", 0), offset())
 	}
 }
 
@@ -210,10 +219,12 @@ func TestSyncMasterAlone(t *testing.T) {
 	}
 	p.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=ASYNC_MASTER\n"))
 	p.Send("T", 0, "asynchronous", "")
-	if got := p.Call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=ASYNC\n")); got.Status != protocol.RespInvalidParameter {
+	if got := p.Call(protocol.CodeUpdateBrokerConfig, nil,
+		[]byte("brokerRole=ASYNC\n")); got.Status != protocol.RespInvalidParameter {
 		t.Errorf("a role that is none: code %d", got.Status)
 	}
-	if got := p.Call(protocol.CodeUpdateBrokerConfig, nil, []byte("brokerRole=SLAVE\n")); got.Status != protocol.RespInvalidParameter {
+	if got := p.Call(protocol.CodeUpdateBrokerConfig, nil,
+		[]byte("brokerRole=SLAVE\n")); got.Status != protocol.RespInvalidParameter {
 		t.Errorf("a master becomes slave by a setting: code %d %s", got.Status, got.Remark)
 	}
 }
@@ -244,7 +255,8 @@ func TestLeavingMaster(t *testing.T) {
 	if p.b.role.CanAck(store.FlushSlaveTimeout) {
 		t.Error("the successor may lack a recall, and it is acknowledged")
 	}
-	if got := p.Call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"), nil); got.Status != protocol.RespServiceNotAvailable {
+	if got := p.Call(protocol.CodeRecallMessage, fields("topic", "T", "recallHandle", "x"),
+		nil); got.Status != protocol.RespServiceNotAvailable {
 		t.Errorf("a recall: code %d %s", got.Status, got.Remark)
 	}
 }
@@ -319,7 +331,8 @@ func TestSlaveOfAnotherCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	foreign.topologyWait = time.Minute
-	if err := foreign.Start(); !errors.Is(err, ErrTopology) || !strings.Contains(err.Error(), "is broker-t of cluster DefaultCluster") {
+	if err := foreign.Start(); !errors.Is(err, ErrTopology) ||
+		!strings.Contains(err.Error(), "is broker-t of cluster DefaultCluster") {
 		t.Errorf("started: %v", err)
 	}
 }

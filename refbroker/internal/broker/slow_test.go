@@ -58,7 +58,8 @@ func TestActingMaster(t *testing.T) {
 	master.Send("T", 0, "timed", props("TIMER_DELIVER_MS", number(due.UnixMilli())))
 	master.Send("T", 0, "half", props("TRAN_MSG", "true", "PGROUP", "P", "UNIQ_KEY", protocol.NewUniqKey()))
 	eventually(t, "the slave has it all", func() bool {
-		return slave.b.store.MaxPhysical() == master.b.store.MaxPhysical() && slave.b.tables.Topics.Get("T") != nil && slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
+		return slave.b.store.MaxPhysical() == master.b.store.MaxPhysical() && slave.b.tables.Topics.Get("T") != nil &&
+			slave.b.timer.Checkpoint().MasterTimerQueueOffset == 1
 	})
 	if minID, alive := slave.b.role.MemberGroup(); minID != protocol.MasterID || alive != 2 {
 		t.Errorf("the slave sees lowest id %d, %d alive", minID, alive)
@@ -121,7 +122,8 @@ func TestDelayedMessagesAcrossFailover(t *testing.T) {
 	master.awaitInSync(2)
 	send := func(when, level string, after time.Duration) {
 		master.Send("T", 0, "delayed "+when, props("DELAY", level))
-		master.Send("T", 0, "timed "+when, props("TIMER_DELIVER_MS", number(time.Now().Add(after).UnixMilli()), "UNIQ_KEY", protocol.NewUniqKey()))
+		master.Send("T", 0, "timed "+when,
+			props("TIMER_DELIVER_MS", number(time.Now().Add(after).UnixMilli()), "UNIQ_KEY", protocol.NewUniqKey()))
 	}
 	send("early", "1", time.Second)
 	want := []string{"delayed early", "delayed late", "timed early", "timed late"}
@@ -168,7 +170,8 @@ func TestBlackHoleNameServer(t *testing.T) {
 	defer cancel()
 	ask := func(code protocol.RequestCode, body any) string {
 		t.Helper()
-		resp, err := p.Conn.Invoke(ctx, p.b.Addr(), &protocol.Command{Code: code, Version: protocol.Version, Body: protocol.Marshal(body)})
+		resp, err := p.Conn.Invoke(ctx, p.b.Addr(),
+			&protocol.Command{Code: code, Version: protocol.Version, Body: protocol.Marshal(body)})
 		if err != nil || resp.Status != protocol.RespSuccess {
 			t.Fatal(resp, err)
 		}
@@ -176,13 +179,16 @@ func TestBlackHoleNameServer(t *testing.T) {
 	}
 	beat := &protocol.HeartbeatData{ClientID: "a"}
 	for i := range 100 {
-		beat.ConsumerDataSet = append(beat.ConsumerDataSet, protocol.ConsumerData{GroupName: fmt.Sprint("g", i), MessageModel: "CLUSTERING"})
+		beat.ConsumerDataSet = append(beat.ConsumerDataSet,
+			protocol.ConsumerData{GroupName: fmt.Sprint("g", i), MessageModel: "CLUSTERING"})
 	}
 	ask(protocol.CodeHeartBeat, beat)
 	if got := p.consumers("g99"); len(got) != 1 {
 		t.Errorf("members of the last group: %v", got)
 	}
-	q := &protocol.QueryAssignmentBody{Topic: "%RETRY%g0", ConsumerGroup: "g0", ClientID: "a", StrategyName: "AVG", MessageModel: "CLUSTERING"}
+	q := &protocol.QueryAssignmentBody{
+		Topic: "%RETRY%g0", ConsumerGroup: "g0", ClientID: "a", StrategyName: "AVG", MessageModel: "CLUSTERING",
+	}
 	for ask(protocol.CodeQueryAssignment, q) == "{}" { // until the working name server has been queried
 	}
 }
@@ -263,7 +269,8 @@ func TestOffsetsStayInOrder(t *testing.T) {
 }
 
 // TestStartOnFullDiskAfterRepair: a master that cannot dispatch what follows the damage finishes its start, so that it can be
-// stopped, and takes its role when there is room. The start takes 30 s, because the store retries for that long before it gives up.
+// stopped, and takes its role when there is room. The start takes 30 s, because the store retries for that long before
+// it gives up.
 func TestStartOnFullDiskAfterRepair(t *testing.T) {
 	t.Parallel()
 	cfg := brokertest.Config(storetest.TempDir(t))
@@ -272,7 +279,8 @@ func TestStartOnFullDiskAfterRepair(t *testing.T) {
 	p.Send("T", 0, "damaged", "")
 	p.Send("T", 1, "intact", "")
 	p.kill()
-	if err := errors.Join(removeCheckpoint(cfg.StorePathRootDir), os.RemoveAll(filepath.Join(cfg.StorePathRootDir, "consumequeue"))); err != nil {
+	if err := errors.Join(removeCheckpoint(cfg.StorePathRootDir),
+		os.RemoveAll(filepath.Join(cfg.StorePathRootDir, "consumequeue"))); err != nil {
 		t.Fatal(err)
 	}
 	flipBit(t, &cfg, bodyOffset)

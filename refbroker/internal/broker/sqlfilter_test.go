@@ -17,7 +17,9 @@ import (
 func withSQL(c *Config) { c.EnablePropertyFilter = true }
 
 func sqlSub(topic, expression string, version int64) protocol.SubscriptionData {
-	return protocol.SubscriptionData{Topic: topic, SubString: expression, SubVersion: version, ExpressionType: protocol.ExpressionSQL92}
+	return protocol.SubscriptionData{
+		Topic: topic, SubString: expression, SubVersion: version, ExpressionType: protocol.ExpressionSQL92,
+	}
 }
 
 // heartbeatPull is a pull that uses the subscription from the heartbeats.
@@ -50,7 +52,8 @@ func TestSQLPull(t *testing.T) {
 	p.sendNumbers("T", 6)
 	p.heartbeat(p.Conn, "c", "joined", "CLUSTERING", sqlSub("T", "n > 3 OR n = 0", 5))
 	p.heartbeat(p.Conn, "c", "broken", "CLUSTERING", sqlSub("T", "n >", 5))
-	p.heartbeat(p.Conn, "c", "other", "CLUSTERING", protocol.SubscriptionData{Topic: "T", SubString: "x", SubVersion: 5, ExpressionType: "FOO"})
+	p.heartbeat(p.Conn, "c", "other", "CLUSTERING",
+		protocol.SubscriptionData{Topic: "T", SubString: "x", SubVersion: 5, ExpressionType: "FOO"})
 	unknown := inlinePull("T", "n = 1")
 	unknown.ExpressionType = "FOO"
 	for _, tc := range []struct {
@@ -80,7 +83,8 @@ func TestSQLPull(t *testing.T) {
 			t.Errorf("%s: code %d %s, %q; want %d, %q", tc.name, got.Code, got.Remark, bodies, tc.code, tc.bodies)
 		}
 	}
-	for _, s := range []protocol.SubscriptionData{sqlSub("T", "((", 100), sqlSub("T", "n > 1", 4)} { // removes the filter, then adds an old one
+	// removes the filter, then adds an old one
+	for _, s := range []protocol.SubscriptionData{sqlSub("T", "((", 100), sqlSub("T", "n > 1", 4)} {
 		if err := p.b.tables.Filters.Register("joined", []protocol.SubscriptionData{s}); err != nil {
 			t.Fatal(err)
 		}
@@ -97,7 +101,9 @@ func TestSQLOff(t *testing.T) {
 	p.Send("T", 0, "m", "")
 	p.heartbeat(p.Conn, "c", "g", "CLUSTERING", sqlSub("T", "n > 3", 5))
 	const remark = "The broker does not support consumer to filter message by SQL92"
-	for _, h := range []*protocol.PullMessageRequestHeader{heartbeatPull("g", "T", 0, 5, 0), inlinePull("T", "n > 3"), inlinePull("T", "n >")} {
+	for _, h := range []*protocol.PullMessageRequestHeader{
+		heartbeatPull("g", "T", 0, 5, 0), inlinePull("T", "n > 3"), inlinePull("T", "n >"),
+	} {
 		if got := p.Pull(h); got.Code != 1 || got.Remark != remark {
 			t.Errorf("code %d, %q", got.Code, got.Remark)
 		}
@@ -118,12 +124,14 @@ func TestCheckClientConfig(t *testing.T) {
 	}{
 		{on, sqlSub("T", "a > 1", 1), 0, ""},
 		{on, sqlSub("T", "a > 'x'", 1), 23, "java.lang.RuntimeException: Value ''x'' cannot be compared."},
-		{on, protocol.SubscriptionData{SubString: "x", ExpressionType: "FOO"}, 23, `there is no filter of type "FOO", want TAG or SQL92`},
+		{on, protocol.SubscriptionData{SubString: "x", ExpressionType: "FOO"}, 23,
+			`there is no filter of type "FOO", want TAG or SQL92`},
 		{on, tag, 0, ""},
 		{off, tag, 0, ""},
 		{off, sqlSub("T", "a > 1", 1), 1, "The broker does not support consumer to filter message by SQL92"},
 	} {
-		resp := tc.p.Call(protocol.CodeCheckClientConfig, nil, &protocol.CheckClientBody{ClientID: "c", Group: "g", SubscriptionData: &tc.sub})
+		resp := tc.p.Call(protocol.CodeCheckClientConfig, nil,
+			&protocol.CheckClientBody{ClientID: "c", Group: "g", SubscriptionData: &tc.sub})
 		if resp.Status != tc.code || resp.Remark != tc.remark {
 			t.Errorf("%s: code %d, %q; want %d, %q", tc.sub.SubString, resp.Status, resp.Remark, tc.code, tc.remark)
 		}
@@ -201,7 +209,8 @@ func TestBitMapsOfPulls(t *testing.T) {
 func (p *peer) checkQueryConsumeQueue(group string, want []string) {
 	p.T.Helper()
 	var body protocol.ConsumeQueueBody
-	resp := p.MustCall(protocol.CodeQueryConsumeQueue, fields("topic", "T", "queueId", "0", "index", "0", "count", "9", "consumerGroup", group), nil)
+	resp := p.MustCall(protocol.CodeQueryConsumeQueue,
+		fields("topic", "T", "queueId", "0", "index", "0", "count", "9", "consumerGroup", group), nil)
 	if err := protocol.Unmarshal(resp.Body, &body); err != nil {
 		p.T.Fatal(err)
 	}
@@ -211,7 +220,8 @@ func (p *peer) checkQueryConsumeQueue(group string, want []string) {
 			wanted = append(wanted, "m"+strconv.Itoa(i))
 		}
 	}
-	if !slices.Equal(wanted, want) || !strings.Contains(body.FilterData, `"bitPos"`) || !strings.Contains(body.FilterData, "n IN (") {
+	if !slices.Equal(wanted, want) || !strings.Contains(body.FilterData, `"bitPos"`) ||
+		!strings.Contains(body.FilterData, "n IN (") {
 		p.T.Errorf("%s wants units %v, want %v; filter %s", group, wanted, want, body.FilterData)
 	}
 }

@@ -59,8 +59,9 @@ func (s *pair) sendMappings(names ...string) {
 	s.t.Helper()
 	for _, name := range names {
 		c := s.brokers[name]
-		s.peers[name].MustCall(protocol.CodeUpdateAndCreateStaticTopic, fields("topic", "T", "defaultTopic", "TBW102", "topicFilterType", "SINGLE_TAG", "perm", "6",
-			"readQueueNums", number(c.ReadQueueNums), "writeQueueNums", number(c.WriteQueueNums), "order", "false"), c.MappingDetail)
+		s.peers[name].MustCall(protocol.CodeUpdateAndCreateStaticTopic,
+			fields("topic", "T", "defaultTopic", "TBW102", "topicFilterType", "SINGLE_TAG", "perm", "6",
+				"readQueueNums", number(c.ReadQueueNums), "writeQueueNums", number(c.WriteQueueNums), "order", "false"), c.MappingDetail)
 	}
 }
 
@@ -112,7 +113,8 @@ func TestStaticTopic(t *testing.T) {
 	}
 	half := a.sendHalf("T", "half")
 	a.Pull(brokertest.PullHeader("idle", "T", 0, 0, 0, "*"))
-	a.MustCall(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", "idle", "queueId", "0", "commitOffset", "0"), nil)
+	a.MustCall(protocol.CodeUpdateConsumerOffset,
+		fields("topic", "T", "consumerGroup", "idle", "queueId", "0", "commitOffset", "0"), nil)
 	refused := func(p *peer, when string) {
 		t.Helper()
 		if got := p.TrySend(brokertest.SendHeader("T", 1, ""), "m"); got.Status != protocol.RespNotLeaderForQueue {
@@ -189,14 +191,18 @@ func TestUnresponsivePartOwner(t *testing.T) {
 	about := func(topic string) protocol.Fields {
 		return fields("topic", topic, "consumerGroup", "g", "queueId", "0", "queueOffset", "0", "maxMsgNums", "1", "sysFlag", "4")
 	}
-	for _, code := range []protocol.RequestCode{protocol.CodePullMessage, protocol.CodeQueryConsumerOffset, protocol.CodeGetMinOffset} {
+	for _, code := range []protocol.RequestCode{
+		protocol.CodePullMessage, protocol.CodeQueryConsumerOffset, protocol.CodeGetMinOffset,
+	} {
 		eventually(t, fmt.Sprintf("request %d while another one waits", code), func() bool {
 			b.b.routes.CacheMaster("broker-a", addr.String(), time.Now().Add(time.Hour))
 			response := make(chan protocol.ResponseCode, 1)
 			go func() { response <- b.Call(code, about("T"), nil).Status }()
 			r := <-asked
 			b.Call(code, about("O"), nil)
-			r.Reply(&protocol.Command{Fields: fields("offset", "0", "nextBeginOffset", "0", "minOffset", "0", "maxOffset", "0", "suggestWhichBrokerId", "0")})
+			r.Reply(&protocol.Command{
+				Fields: fields("offset", "0", "nextBeginOffset", "0", "minOffset", "0", "maxOffset", "0", "suggestWhichBrokerId", "0"),
+			})
 			return <-response == protocol.RespSuccess // the other one may also have waited until this one was given up
 		})
 	}
@@ -212,10 +218,12 @@ func TestQueuesOfStaticTopic(t *testing.T) {
 	}
 	s.sendMappings("broker-a", "broker-b")
 	a.MustCall(protocol.CodeUpdateBrokerConfig, nil, []byte("enableRemoteEscape=true\n"))
-	if addr, queue, err := a.b.writer.EscapeTarget(t.Context(), &protocol.Message{Topic: "T"}); addr != b.b.Addr() || queue != 2 || err != nil {
+	if addr, queue, err := a.b.writer.EscapeTarget(t.Context(), &protocol.Message{Topic: "T"}); addr != b.b.Addr() ||
+		queue != 2 || err != nil {
 		t.Errorf("a message for another broker goes to queue %d of %s, want 2 of %s: %v", queue, addr, b.b.Addr(), err)
 	}
-	a.MustCall(protocol.CodeSetMessageRequestMode, nil, &protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "pops", Mode: meta.ModePop, PopShareQueueNum: -1})
+	a.MustCall(protocol.CodeSetMessageRequestMode, nil,
+		&protocol.MessageRequestMode{Topic: "T", ConsumerGroup: "pops", Mode: meta.ModePop, PopShareQueueNum: -1})
 	for group, want := range map[string]string{"pulls": statictopic.LogicalBroker, "pops": "broker-a"} {
 		eventually(t, "queues of "+want, func() bool {
 			resp := a.MustCall(protocol.CodeQueryAssignment, nil, &protocol.QueryAssignmentBody{
@@ -260,7 +268,9 @@ func TestMappingFile(t *testing.T) {
 // checkLateMessages checks that messages which the old leader held back during the move go to the new leader.
 func (s *pair) checkLateMessages(a, b *peer, half protocol.SendMessageResponseHeader) {
 	s.t.Helper()
-	late := protocol.Message{Topic: "T", QueueID: 1, Body: []byte("delayed"), BornHost: a.b.store.Host(), BornTimestamp: time.Now().UnixMilli()}
+	late := protocol.Message{
+		Topic: "T", QueueID: 1, Body: []byte("delayed"), BornHost: a.b.store.Host(), BornTimestamp: time.Now().UnixMilli(),
+	}
 	if res := a.b.writer.Bridge().Append(&late); res.Status != store.PutOK {
 		s.t.Errorf("a delayed message: %s", res.Status)
 	}
@@ -272,7 +282,8 @@ func (s *pair) checkLateMessages(a, b *peer, half protocol.SendMessageResponseHe
 		offset int64
 		body   string
 	}{{1, 10_001, "delayed"}, {0, 10_000, "half"}} {
-		if got := b.Pull(brokertest.PullHeader("g", "T", c.queue, c.offset, time.Minute, "*")); !slices.Equal(got.Bodies(), []string{c.body}) {
+		if got := b.Pull(brokertest.PullHeader("g", "T", c.queue, c.offset, time.Minute, "*")); !slices.Equal(got.Bodies(),
+			[]string{c.body}) {
 			s.t.Errorf("the new leader has %v at %d of queue %d, want %s", got.Bodies(), c.offset, c.queue, c.body)
 		}
 	}
@@ -283,7 +294,8 @@ func (s *pair) checkOffsets(a, b *peer) {
 	s.t.Helper()
 	const search = protocol.CodeSearchOffsetByTimestamp
 	later := number(time.Now().Add(time.Hour).UnixMilli())
-	began := b.queryNumber(protocol.CodeGetEarliestMsgStoreTime, "queueId", "1", "lo", "false") // of the new part: it has the same number
+	// of the new part: it has the same number
+	began := b.queryNumber(protocol.CodeGetEarliestMsgStoreTime, "queueId", "1", "lo", "false")
 	for _, c := range []struct {
 		name  string
 		code  protocol.RequestCode
@@ -292,7 +304,8 @@ func (s *pair) checkOffsets(a, b *peer) {
 	}{
 		{"end", protocol.CodeGetMaxOffset, nil, 10_001},
 		{"begin", protocol.CodeGetMinOffset, nil, 0},
-		{"first time", protocol.CodeGetEarliestMsgStoreTime, nil, a.queryNumber(protocol.CodeGetEarliestMsgStoreTime, "queueId", "1", "lo", "false")},
+		{"first time", protocol.CodeGetEarliestMsgStoreTime, nil,
+			a.queryNumber(protocol.CodeGetEarliestMsgStoreTime, "queueId", "1", "lo", "false")},
 		{"before all", search, []string{"timestamp", "1"}, 0},
 		{"the new part", search, []string{"timestamp", number(began)}, 10_000},
 		{"after all", search, []string{"timestamp", later}, 10_001},
@@ -302,7 +315,8 @@ func (s *pair) checkOffsets(a, b *peer) {
 			s.t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}
-	if got := b.Call(protocol.CodeQueryConsumerOffset, fields("topic", "T", "consumerGroup", "g", "queueId", "1"), nil); got.Status != protocol.RespQueryNotFound {
+	if got := b.Call(protocol.CodeQueryConsumerOffset, fields("topic", "T", "consumerGroup", "g", "queueId", "1"),
+		nil); got.Status != protocol.RespQueryNotFound {
 		s.t.Errorf("offset of a new group: code %d %v", got.Status, got.Fields)
 	}
 	for _, c := range []struct {
@@ -310,7 +324,8 @@ func (s *pair) checkOffsets(a, b *peer) {
 		at       *peer
 		physical int64
 	}{{2, a, 2}, {10_001, b, 1}} {
-		b.MustCall(protocol.CodeUpdateConsumerOffset, fields("topic", "T", "consumerGroup", "g", "queueId", "1", "commitOffset", number(c.offset)), nil)
+		b.MustCall(protocol.CodeUpdateConsumerOffset,
+			fields("topic", "T", "consumerGroup", "g", "queueId", "1", "commitOffset", number(c.offset)), nil)
 		if got := c.at.b.tables.Offsets.Query(protocol.TopicGroup{Topic: "T", Group: "g"}, 1); got != c.physical {
 			s.t.Errorf("%s has offset %d, want %d", c.at.b.Name(), got, c.physical)
 		}

@@ -20,11 +20,13 @@ func (p *peer) tenant(name string, entries ...string) *peer {
 	var policy protocol.PolicyInfo
 	for _, text := range entries {
 		parts := strings.Fields(text)
-		policy.Entries = append(policy.Entries, protocol.PolicyEntryInfo{Decision: parts[0], Actions: strings.Split(parts[1], ","), Resource: parts[2]})
+		policy.Entries = append(policy.Entries,
+			protocol.PolicyEntryInfo{Decision: parts[0], Actions: strings.Split(parts[1], ","), Resource: parts[2]})
 	}
 	root := p.as("root")
 	root.MustCall(protocol.CodeAuthCreateUser, fields("username", name), &protocol.UserInfo{Password: name + "-secret"})
-	root.MustCall(protocol.CodeAuthCreateACL, fields("subject", "User:"+name), &protocol.ACLInfo{Policies: []protocol.PolicyInfo{policy}})
+	root.MustCall(protocol.CodeAuthCreateACL, fields("subject", "User:"+name),
+		&protocol.ACLInfo{Policies: []protocol.PolicyInfo{policy}})
 	return p.as(name)
 }
 
@@ -36,7 +38,8 @@ func (p *peer) joinProducers(clientID string) <-chan protocol.Fields {
 		checks <- r.Fields
 		r.Ignore()
 	})
-	p.MustCall(protocol.CodeHeartBeat, nil, &protocol.HeartbeatData{ClientID: clientID, ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
+	p.MustCall(protocol.CodeHeartBeat, nil,
+		&protocol.HeartbeatData{ClientID: clientID, ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}})
 	return checks
 }
 
@@ -207,7 +210,8 @@ func TestPropertiesThatNameOtherMessages(t *testing.T) {
 		due := func(kv ...string) string { return props(append(kv, protocol.PropTimerDeliverMs, number(at))...) }
 		topic := "pay" + number(at)
 		p.Send(topic, 0, "payment", due(protocol.PropUniqKey, "id"))
-		if p.TrySend(brokertest.SendHeader("own", 0, due(protocol.PropTimerDelUniqKey, topic+"+id")), "m").Status != protocol.RespSuccess {
+		if p.TrySend(brokertest.SendHeader("own", 0, due(protocol.PropTimerDelUniqKey, topic+"+id")),
+			"m").Status != protocol.RespSuccess {
 			continue // the time has passed on a busy machine
 		}
 		p.Send(topic, 0, "next", props(protocol.PropTimerDeliverMs, number(at+200)))

@@ -17,7 +17,9 @@ func withFineTimer(c *Config) { c.TimerPrecisionMs = 100 }
 // awaitMessages waits for n messages in queue 0 of a topic.
 func (p *peer) awaitMessages(topic string, n int) []protocol.Message {
 	p.T.Helper()
-	eventually(p.T, "delivery of "+strconv.Itoa(n)+" messages to "+topic, func() bool { return p.b.store.MaxOffset(topic, 0) >= int64(n) })
+	eventually(p.T, "delivery of "+strconv.Itoa(n)+" messages to "+topic, func() bool {
+		return p.b.store.MaxOffset(topic, 0) >= int64(n)
+	})
 	return p.PullAll(topic, 0, n)
 }
 
@@ -33,7 +35,8 @@ func TestTimer(t *testing.T) {
 		{"passed", protocol.PropTimerDeliverMs, at - 10_000}, {"last", protocol.PropTimerDelaySec, 8},
 		{"first", protocol.PropTimerDelayMs, 250}, {"second", protocol.PropTimerDeliverMs, at},
 	} {
-		out := p.Send("T", 0, tc.body, props(tc.name, strconv.FormatInt(tc.value, 10), protocol.PropTags, "A", protocol.PropWait, "true"))
+		out := p.Send("T", 0, tc.body,
+			props(tc.name, strconv.FormatInt(tc.value, 10), protocol.PropTags, "A", protocol.PropWait, "true"))
 		if (out.RecallHandle == "") != (tc.body == "passed") {
 			t.Errorf("%s: recall handle %q", tc.body, out.RecallHandle)
 		}
@@ -52,7 +55,9 @@ func TestTimer(t *testing.T) {
 		if late := m.StoreTimestamp - due - 100; err != nil || late < 0 {
 			t.Errorf("%s: stored %d ms after its time (%v)", m.Body, late, err)
 		}
-		for _, name := range []string{protocol.PropTimerEnqueueMs, protocol.PropTimerDequeueMs, protocol.PropRealTopic, protocol.PropRealQueueID} {
+		for _, name := range []string{
+			protocol.PropTimerEnqueueMs, protocol.PropTimerDequeueMs, protocol.PropRealTopic, protocol.PropRealQueueID,
+		} {
 			if _, ok := protocol.Property(m.Properties, name); !ok {
 				t.Errorf("%s has no %s: %q", m.Body, name, m.Properties)
 			}
@@ -114,7 +119,8 @@ func TestTimerRejections(t *testing.T) {
 		eventually(t, "enqueue", func() bool { return p.b.timer.State().QueueBehind == 0 })
 	}
 	resp = p.TrySend(brokertest.SendHeader("T", 0, props(protocol.PropTimerDeliverMs, at)), "b")
-	const congested = "timer message is under flow control, max num limit is 4 or the current value is greater than 2 and less than 4, trigger random flow control"
+	const congested = "timer message is under flow control, max num limit is 4 or the current value is greater than 2 " +
+		"and less than 4, trigger random flow control"
 	if resp.Status != 1 || resp.Remark != congested {
 		t.Errorf("full slot: %d %q", resp.Status, resp.Remark)
 	}

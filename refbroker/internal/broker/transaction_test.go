@@ -23,7 +23,8 @@ import (
 // sendHalf sends a half message of group P.
 func (p *peer) sendHalf(topic, body string, more ...string) protocol.SendMessageResponseHeader {
 	p.T.Helper()
-	return p.Send(topic, 0, body, props(append([]string{protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P"}, more...)...))
+	return p.Send(topic, 0, body,
+		props(append([]string{protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P"}, more...)...))
 }
 
 // physicalOffset returns where a half message is in the commit log.
@@ -69,10 +70,13 @@ func TestTransaction(t *testing.T) {
 	}
 	m := p.awaitMessages("T", 1)[0]
 	tags, _ := protocol.Property(m.Properties, protocol.PropTags)
-	if string(m.Body) != "first" || tags != "A" || m.SysFlag&protocol.SysFlagTransaction != protocol.SysFlagCommit || m.PreparedTransactionOffset != p.physicalOffset(first) {
+	if string(m.Body) != "first" || tags != "A" || m.SysFlag&protocol.SysFlagTransaction != protocol.SysFlagCommit ||
+		m.PreparedTransactionOffset != p.physicalOffset(first) {
 		t.Errorf("committed %q %q, system flags %x, prepared at %d", m.Body, tags, m.SysFlag, m.PreparedTransactionOffset)
 	}
-	for _, name := range []string{protocol.PropRealTopic, protocol.PropRealQueueID, protocol.PropTransactionPrepared, protocol.PropTransactionID} {
+	for _, name := range []string{
+		protocol.PropRealTopic, protocol.PropRealQueueID, protocol.PropTransactionPrepared, protocol.PropTransactionID,
+	} {
 		if _, ok := protocol.Property(m.Properties, name); !ok {
 			t.Errorf("the committed message lacks %s", name)
 		}
@@ -160,7 +164,9 @@ func TestCheckDuringCommits(t *testing.T) {
 	h := p.sendHalf("T", "waits", protocol.PropWait, "false")
 	p.sendHalf("T", "open", protocol.PropWait, "false")
 	commit := func(h protocol.SendMessageResponseHeader) *protocol.Command {
-		return &protocol.Command{Code: protocol.CodeEndTransaction, Fields: endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, false)}
+		return &protocol.Command{
+			Code: protocol.CodeEndTransaction, Fields: endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, false),
+		}
 	}
 	err := p.Conn.Go(p.b.Addr(), commit(asks), func(resp *protocol.Command, err error) {
 		if err == nil { // the client is closed at the end
@@ -238,7 +244,8 @@ func TestEndTransactionRejections(t *testing.T) {
 	t.Parallel()
 	p := startPeer(t, func(c *Config) { c.TransactionTimeOut = 0 })
 	h := p.sendHalf("T", "b")
-	old := brokertest.SendHeader("T", 0, props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P", protocol.PropCheckImmunityTime, "0"))
+	old := brokertest.SendHeader("T", 0,
+		props(protocol.PropTransactionPrepared, "true", protocol.PropProducerGroup, "P", protocol.PropCheckImmunityTime, "0"))
 	old.BornTimestamp = time.Now().UnixMilli() - 1000
 	var immune protocol.SendMessageResponseHeader
 	if err := immune.Decode(p.TrySend(old, "b").Fields); err != nil {
@@ -251,12 +258,17 @@ func TestEndTransactionRejections(t *testing.T) {
 		code   protocol.ResponseCode
 		remark string
 	}{
-		{"other group", endFields("Q", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, false), 1, "The producer group wrong"},
-		{"other offset", endFields("P", h.QueueOffset+1, p.physicalOffset(h), protocol.SysFlagCommit, false), 1, "The transaction state table offset wrong"},
-		{"other transaction", append(endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, false), fields("transactionId", "lost")...),
+		{"other group", endFields("Q", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, false), 1,
+			"The producer group wrong"},
+		{"other offset", endFields("P", h.QueueOffset+1, p.physicalOffset(h), protocol.SysFlagCommit, false), 1,
+			"The transaction state table offset wrong"},
+		{"other transaction",
+			append(endFields("P", h.QueueOffset, p.physicalOffset(h), protocol.SysFlagCommit, false), fields("transactionId", "lost")...),
 			1, "Find prepared transaction message failed"},
-		{"nothing there", endFields("P", h.QueueOffset, 5, protocol.SysFlagRollback, false), 1, "Find prepared transaction message failed"},
-		{"no half message", endFields("P", 0, p.physicalOffset(plain), protocol.SysFlagCommit, false), 1, "Find prepared transaction message failed"},
+		{"nothing there", endFields("P", h.QueueOffset, 5, protocol.SysFlagRollback, false), 1,
+			"Find prepared transaction message failed"},
+		{"no half message", endFields("P", 0, p.physicalOffset(plain), protocol.SysFlagCommit, false), 1,
+			"Find prepared transaction message failed"},
 		{"too late", endFields("P", immune.QueueOffset, p.physicalOffset(immune), protocol.SysFlagCommit, false), 604, ""},
 		{"too late, but asked", endFields("P", immune.QueueOffset, p.physicalOffset(immune), protocol.SysFlagRollback, true), 0, ""},
 		{"no offset", fields("producerGroup", "P", "commitLogOffset", "1", "commitOrRollback", "8"), 1, "tranStateTableOffset"},
@@ -305,7 +317,9 @@ func (p *peer) producer(decide func(body string) int32) (asked chan string) {
 	})
 	resp, err := c.Invoke(context.Background(), p.b.Addr(), &protocol.Command{
 		Code: protocol.CodeHeartBeat, Version: protocol.Version, Language: protocol.LanguageGo,
-		Body: protocol.Marshal(&protocol.HeartbeatData{ClientID: "producer", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}}}),
+		Body: protocol.Marshal(&protocol.HeartbeatData{
+			ClientID: "producer", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}},
+		}),
 	})
 	if err != nil || resp.Status != 0 {
 		p.T.Fatalf("heartbeat: %v, %+v", err, resp)
@@ -475,7 +489,8 @@ func TestTransactionsAfterKill(t *testing.T) {
 	cfg.TransactionOpBatchInterval = 3_600_000
 	cfg.TransactionCheckInterval = 3_600_000
 	p := startWith(t, cfg)
-	if resp := p.endTransaction(p.sendHalf("T", "committed", protocol.PropUniqKey, "twice"), protocol.SysFlagCommit); resp.Status != 0 {
+	if resp := p.endTransaction(p.sendHalf("T", "committed", protocol.PropUniqKey, "twice"),
+		protocol.SysFlagCommit); resp.Status != 0 {
 		t.Fatalf("end: %d %s", resp.Status, resp.Remark)
 	}
 	p.sendHalf("T", "open", protocol.PropUniqKey, "twice") // a different message with the same key
@@ -510,7 +525,10 @@ func TestLostLog(t *testing.T) {
 	cfg := brokertest.Config(storetest.TempDir(t))
 	withManualChecks(&cfg)
 	p := startWith(t, cfg)
-	for _, k := range []protocol.TopicGroup{{Topic: protocol.TopicHalf, Group: txn.SystemGroup}, {Topic: protocol.TopicOpHalf, Group: txn.SystemGroup}, {Topic: p.b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup}} {
+	for _, k := range []protocol.TopicGroup{
+		{Topic: protocol.TopicHalf, Group: txn.SystemGroup}, {Topic: protocol.TopicOpHalf, Group: txn.SystemGroup},
+		{Topic: p.b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup},
+	} {
 		p.b.tables.Offsets.Commit(k, 0, 5000)
 	}
 	p.close()
@@ -520,7 +538,8 @@ func TestLostLog(t *testing.T) {
 		}
 	}
 	p = startWith(t, cfg)
-	if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: p.b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup}, 0); at != -1 {
+	if at := p.b.tables.Offsets.Query(protocol.TopicGroup{Topic: p.b.tables.Topics.ReviveTopic(), Group: pop.ReviveGroup},
+		0); at != -1 {
 		t.Errorf("popped messages count as done up to %d", at)
 	}
 	p.producer(func(string) int32 { return protocol.SysFlagCommit })

@@ -66,7 +66,8 @@ func DefaultSettings() Settings { return Settings{MaxRequestMemory: DefaultLimit
 // Check returns an error if the limit is below MinLimit.
 func (s Settings) Check() error {
 	if s.MaxRequestMemory < MinLimit {
-		return fmt.Errorf("maxRequestMemoryBytes is %d, want at least %d; the default is %d", s.MaxRequestMemory, MinLimit, DefaultLimit)
+		return fmt.Errorf("maxRequestMemoryBytes is %d, want at least %d; the default is %d", s.MaxRequestMemory, MinLimit,
+			DefaultLimit)
 	}
 	return nil
 }

@@ -109,7 +109,8 @@ func TestTooManyConnectionsEvictTheIdlest(t *testing.T) {
 	newer := open()
 	active.TryReserve(1)
 	if newest := open(); !idle.Evicted() || active.Evicted() || newer.Evicted() || newest.Evicted() {
-		t.Errorf("evicted: idle %t, active %t, newer %t, newest %t", idle.Evicted(), active.Evicted(), newer.Evicted(), newest.Evicted())
+		t.Errorf("evicted: idle %t, active %t, newer %t, newest %t", idle.Evicted(), active.Evicted(), newer.Evicted(),
+			newest.Evicted())
 	}
 }
 

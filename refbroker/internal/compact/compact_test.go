@@ -258,7 +258,9 @@ func stride() int {
 // survive with their values.
 func TestCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(*vfstest.Disk){"killed": (*vfstest.Disk).Kill, "power cut": (*vfstest.Disk).Crash, "only what was synced": (*vfstest.Disk).CrashHard} {
+	for name, end := range map[string]func(*vfstest.Disk){
+		"killed": (*vfstest.Disk).Kill, "power cut": (*vfstest.Disk).Crash, "only what was synced": (*vfstest.Disk).CrashHard,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for k := int64(0); ; k += int64(stride()) {

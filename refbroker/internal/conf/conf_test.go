@@ -22,20 +22,26 @@ func TestParse(t *testing.T) {
 		want     []Entry
 	}{
 		{"plain", "a=1\nb=2\n", []Entry{{Key: "a", Value: "1", Line: 1}, {Key: "b", Value: "2", Line: 2}}},
-		{"separators", "a = 1\nb:2\nc 3\nd\t: 4\ne", []Entry{{Key: "a", Value: "1", Line: 1}, {Key: "b", Value: "2", Line: 2}, {Key: "c", Value: "3", Line: 3}, {Key: "d", Value: "4", Line: 4}, {Key: "e", Value: "", Line: 5}}},
-		{"only one separator is eaten", "a == 1\nb=:2\nc : = 3", []Entry{{Key: "a", Value: "= 1", Line: 1}, {Key: "b", Value: ":2", Line: 2}, {Key: "c", Value: "= 3", Line: 3}}},
+		{"separators", "a = 1\nb:2\nc 3\nd\t: 4\ne", []Entry{
+			{Key: "a", Value: "1", Line: 1}, {Key: "b", Value: "2", Line: 2}, {Key: "c", Value: "3", Line: 3}, {Key: "d",
+				Value: "4", Line: 4}, {Key: "e", Value: "", Line: 5},
+		}},
+		{"only one separator is eaten", "a == 1\nb=:2\nc : = 3",
+			[]Entry{{Key: "a", Value: "= 1", Line: 1}, {Key: "b", Value: ":2", Line: 2}, {Key: "c", Value: "= 3", Line: 3}}},
 		{"comments", "# x=1\n  ! y=2\n\n\t\na=1#2\n", []Entry{{Key: "a", Value: "1#2", Line: 5}}},
 		{"blanks after a value stay", "a = 1 \t", []Entry{{Key: "a", Value: "1 \t", Line: 1}}},
 		{"continued", "a=1,\\\n   2,\\\n\t3\nb=4", []Entry{{Key: "a", Value: "1,2,3", Line: 1}, {Key: "b", Value: "4", Line: 4}}},
 		{"continued by what looks like a comment", "a=1\\\n#2", []Entry{{Key: "a", Value: "1#2", Line: 1}}},
 		{"a comment is not continued", "# a\\\nb=1", []Entry{{Key: "b", Value: "1", Line: 2}}},
-		{"two backslashes do not continue", `a=1\\` + "\nb=2", []Entry{{Key: "a", Value: `1\`, Line: 1}, {Key: "b", Value: "2", Line: 2}}},
+		{"two backslashes do not continue", `a=1\\` + "\nb=2",
+			[]Entry{{Key: "a", Value: `1\`, Line: 1}, {Key: "b", Value: "2", Line: 2}}},
 		{"continued by the end", `a=1\`, []Entry{{Key: "a", Value: "1", Line: 1}}},
 		{"escapes", `a\ b\=c\:d = \ x\ty\n\\z\q`, []Entry{{Key: "a b=c:d", Value: " x\ty\n\\zq", Line: 1}}},
 		{"unicode", `a=\u4e2d\u6587 \ud83d\ude00`, []Entry{{Key: "a", Value: "中文 😀", Line: 1}}},
 		{"utf-8", "a=中文", []Entry{{Key: "a", Value: "中文", Line: 1}}},
 		{"latin-1", "a=caf\xe9", []Entry{{Key: "a", Value: "café", Line: 1}}},
-		{"carriage returns", "a=1\r\nb=2\rc=3", []Entry{{Key: "a", Value: "1", Line: 1}, {Key: "b", Value: "2", Line: 2}, {Key: "c", Value: "3", Line: 3}}},
+		{"carriage returns", "a=1\r\nb=2\rc=3",
+			[]Entry{{Key: "a", Value: "1", Line: 1}, {Key: "b", Value: "2", Line: 2}, {Key: "c", Value: "3", Line: 3}}},
 		{"empty", "", nil},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -120,14 +126,17 @@ func TestWarn(t *testing.T) {
 	p, _ := Parse("b.conf", []byte("warmMapedFileEnable=true\nlistenPort=none\ntransferMsgByHeap=false"))
 	Warn(slog.New(slog.NewTextHandler(&out, nil)), Apply(p, &sample{}))
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-	if len(lines) != 2 || !strings.Contains(lines[0], "key=listenPort") || !strings.Contains(lines[1], `keys="warmMapedFileEnable transferMsgByHeap"`) {
+	if len(lines) != 2 || !strings.Contains(lines[0], "key=listenPort") ||
+		!strings.Contains(lines[1], `keys="warmMapedFileEnable transferMsgByHeap"`) {
 		t.Errorf("%s", out.String())
 	}
 }
 
 func TestApplyKeepsWhatCannotBeParsed(t *testing.T) {
 	t.Parallel()
-	for _, in := range []string{"listenPort=1 ", "listenPort=0x10", "listenPort=99999999999", "listenPort=", "fileSize=1.5", "ratio=much"} {
+	for _, in := range []string{
+		"listenPort=1 ", "listenPort=0x10", "listenPort=99999999999", "listenPort=", "fileSize=1.5", "ratio=much",
+	} {
 		s := sample{Port: 7, Size: 8, Ratio: 9, Inner: inner{Port: 6}}
 		want := s
 		p, _ := Parse("f", []byte(in))
@@ -163,7 +172,8 @@ func TestLive(t *testing.T) {
 	before := l.Get()
 	l.Dynamic = []string{"brokerName"}
 	for update, want := range map[string]string{
-		"other=z": "other: not a setting", "strange=y": "strange: not a setting", "listenPort=2": "listenPort does not change at run time",
+		"other=z": "other: not a setting", "strange=y": "strange: not a setting",
+		"listenPort=2": "listenPort does not change at run time",
 	} {
 		p, _ := Parse("request", []byte("brokerName=n\n"+update))
 		if err := l.Update(p); err == nil || !strings.HasPrefix(err.Error(), want) || l.Get() != before {
@@ -193,7 +203,8 @@ func TestLive(t *testing.T) {
 	}
 	l.Check = func(s *sample) error { return errors.New(s.Name + " is rejected") }
 	p, _ = Parse("request", []byte("brokerName=m"))
-	if err := l.Update(p); err == nil || err.Error() != "m is rejected" || l.Get() != before || !strings.Contains(l.Lines(), "strange=x\n") {
+	if err := l.Update(p); err == nil || err.Error() != "m is rejected" || l.Get() != before ||
+		!strings.Contains(l.Lines(), "strange=x\n") {
 		t.Errorf("checked: %v, %s", err, l.Lines())
 	}
 }
@@ -207,7 +218,8 @@ func TestLines(t *testing.T) {
 		Cert string `conf:"tls.server.certPath"`
 	}
 	s := shared{Mode: "permissive", Cert: "x"}
-	file, _ := Parse("f", []byte("path=\ntls.server.certPath=x\ntls.server.keyPassword=x\ninitAuthenticationUser=x\nmetricsGrpcExporterHeader=x"))
+	file, _ := Parse("f",
+		[]byte("path=\ntls.server.certPath=x\ntls.server.keyPassword=x\ninitAuthenticationUser=x\nmetricsGrpcExporterHeader=x"))
 	l := NewLive(&s, file)
 	l.Dynamic = Keys(&s)
 	const rest = "enabled=false\nfileSize=0\nlistenPort=0\npath=\nratio=0.0\ntls.server.certPath=x\n"
@@ -220,7 +232,8 @@ func TestLines(t *testing.T) {
 	for _, update := range []string{"brokerName=", "tls.server.mode=enforced", "tls.server.mode=enforcing"} {
 		p, _ := Parse("request", []byte(update))
 		err := l.Update(p)
-		if got, want := strings.Contains(l.Lines(), update+"\n"), update != "tls.server.mode=enforced"; got != want || (err == nil) != want {
+		if got, want := strings.Contains(l.Lines(), update+"\n"), update != "tls.server.mode=enforced"; got != want ||
+			(err == nil) != want {
 			t.Errorf("after %s:\n%s", update, l.Lines())
 		}
 	}
@@ -246,7 +259,8 @@ func TestSave(t *testing.T) {
 		t.Fatal(err)
 	}
 	check("replaced", l.Lines())
-	if err := errors.Join(os.WriteFile(own, []byte("old"), 0o600), os.MkdirAll(filepath.Join(next, "full"), 0o755), l.Save(link)); err != nil {
+	if err := errors.Join(os.WriteFile(own, []byte("old"), 0o600), os.MkdirAll(filepath.Join(next, "full"), 0o755),
+		l.Save(link)); err != nil {
 		t.Fatal(err)
 	}
 	check("written into", l.Lines())
@@ -325,7 +339,10 @@ func TestCutComments(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []Entry{{Key: "a", Value: "0", Line: 1}, {Key: "b", Value: "1s 5s", Line: 2}, {Key: "c", Value: "x#y", Line: 3}, {Key: "tls.server.keyPassword", Value: "x #y", Line: 4}}
+	want := []Entry{
+		{Key: "a", Value: "0", Line: 1}, {Key: "b", Value: "1s 5s", Line: 2}, {Key: "c", Value: "x#y", Line: 3},
+		{Key: "tls.server.keyPassword", Value: "x #y", Line: 4},
+	}
 	if cut := p.CutComments(); !slices.Equal(cut, want[:2]) || !slices.Equal(p.Entries, want) {
 		t.Errorf("cut %v, leaving %v", cut, p.Entries)
 	}

@@ -9,11 +9,15 @@ import (
 
 func TestParseJSON(t *testing.T) {
 	t.Parallel()
-	p, err := ParseJSON("rmq-proxy.json", []byte(` {"listenPort": 1, "ratio":0.5, "brokerName" : "a\u4e2d", "enabled":true, "path":null, "list":["x"]}`))
+	p, err := ParseJSON("rmq-proxy.json",
+		[]byte(` {"listenPort": 1, "ratio":0.5, "brokerName" : "a\u4e2d", "enabled":true, "path":null, "list":["x"]}`))
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []Entry{{Key: "brokerName", Value: "a中"}, {Key: "enabled", Value: "true"}, {Key: "list", Value: `["x"]`}, {Key: "listenPort", Value: "1"}, {Key: "ratio", Value: "0.5"}}
+	want := []Entry{
+		{Key: "brokerName", Value: "a中"}, {Key: "enabled", Value: "true"}, {Key: "list", Value: `["x"]`}, {Key: "listenPort",
+			Value: "1"}, {Key: "ratio", Value: "0.5"},
+	}
 	if diff := cmp.Diff(want, p.Entries); diff != "" {
 		t.Error(diff)
 	}

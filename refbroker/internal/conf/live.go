@@ -104,7 +104,9 @@ func StaticError(what string) error {
 // ServeUpdate applies the body of an UPDATE_…_CONFIG request from the address remote, and returns the
 // response, with Java's remarks. It saves the new settings to path, unless that is empty. A failed save
 // is only logged, because the change is in force until the process ends.
-func (l *Live[T]) ServeUpdate(log *slog.Logger, remote netip.AddrPort, body []byte, path string, blacklist []string) *protocol.Command {
+func (l *Live[T]) ServeUpdate(
+	log *slog.Logger, remote netip.AddrPort, body []byte, path string, blacklist []string,
+) *protocol.Command {
 	if len(body) == 0 {
 		return &protocol.Command{}
 	}

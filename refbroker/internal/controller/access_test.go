@@ -48,7 +48,8 @@ func TestRequestsNeedCredentials(t *testing.T) {
 			t.Errorf("changing %s: %v", key, resp.Err())
 		}
 	}
-	if resp := invoke(g.client, protocol.CodeGetControllerConfig, ""); resp.Err() != nil || strings.Contains(string(resp.Body), "node-secret") {
+	if resp := invoke(g.client, protocol.CodeGetControllerConfig, ""); resp.Err() != nil ||
+		strings.Contains(string(resp.Body), "node-secret") {
 		t.Errorf("settings: %v %s", resp.Err(), resp.Body)
 	}
 }

@@ -67,7 +67,8 @@ type Config struct {
 
 // DynamicKeys are the settings that a running controller applies; see conf.Live.
 var DynamicKeys = []string{
-	"scanInactiveMasterInterval", "electMasterMaxRetryCount", "enableElectUncleanMaster", "processReadEvent", "notifyBrokerRoleChanged",
+	"scanInactiveMasterInterval", "electMasterMaxRetryCount", "enableElectUncleanMaster", "processReadEvent",
+	"notifyBrokerRoleChanged",
 }
 
 // DefaultConfig returns Java's defaults.
@@ -199,8 +200,9 @@ type peerKeys struct{ peers, self, selfID string }
 func (c *Config) groupOfDLedger() (*group, peerKeys, error) {
 	keys := peerKeys{"controllerDLegerPeers", "controllerDLegerSelfId", c.SelfID}
 	if c.Peers == "" || c.SelfID == "" {
-		return nil, keys, configErrorf("controllerDLegerPeers is %q and controllerDLegerSelfId %q: both are needed, such as n0-127.0.0.1:9878 and n0",
-			c.Peers, c.SelfID)
+		return nil, keys,
+			configErrorf("controllerDLegerPeers is %q and controllerDLegerSelfId %q: both are needed, such as n0-127.0.0.1:9878 and n0",
+				c.Peers, c.SelfID)
 	}
 	g := &group{name: c.Group}
 	for _, entry := range strings.Split(strings.Trim(c.Peers, "; "), ";") {

@@ -112,7 +112,13 @@ func startRaft(cfg *Config, f *storage, s *raftStream, log *slog.Logger, onLeade
 	}
 	var transport raft.Transport = guard
 	if f.isNew() && len(s.group.Load().peers) > 1 {
-		n := &voteGuard{NetworkTransport: c.transport, log: log, queryPeerLogs: s.queryPeerLogs, rpcs: make(chan raft.RPC), stop: c.stop}
+		n := &voteGuard{
+			NetworkTransport: c.transport,
+			log:              log,
+			queryPeerLogs:    s.queryPeerLogs,
+			rpcs:             make(chan raft.RPC),
+			stop:             c.stop,
+		}
 		c.wg.Go(func() { n.run(guard.Consumer()) })
 		transport = n
 	}

@@ -130,7 +130,10 @@ func newTestGroup(t *testing.T, n int, set func(*Config)) *testGroup {
 	if runtime.GOOS != "linux" {
 		t.Skip("loopback addresses other than 127.0.0.1 need Linux")
 	}
-	g := &testGroup{t: t, log: &events{}, client: remoting.NewClient(remoting.ClientOptions{Log: slog.New(slog.DiscardHandler), Timeout: testTimeout})}
+	g := &testGroup{
+		t: t, log: &events{},
+		client: remoting.NewClient(remoting.ClientOptions{Log: slog.New(slog.DiscardHandler), Timeout: testTimeout}),
+	}
 	var peers []string
 	var hosts []string
 	for i := range n {
@@ -211,7 +214,9 @@ func (g *testGroup) addr(i int) string {
 }
 
 // invoke sends a request to the leader and decodes the response's header and body.
-func (g *testGroup) invoke(code protocol.RequestCode, header protocol.Header, body any, result protocol.HeaderDecoder, resultBody any) protocol.ResponseCode {
+func (g *testGroup) invoke(
+	code protocol.RequestCode, header protocol.Header, body any, result protocol.HeaderDecoder, resultBody any,
+) protocol.ResponseCode {
 	g.t.Helper()
 	cmd := &protocol.Command{Code: code}
 	if header != nil {
@@ -278,7 +283,9 @@ func (g *testGroup) broker(id, offset int64) *fakeBroker {
 	if code := g.invoke(protocol.CodeControllerApplyBrokerID, &apply, nil, nil, nil); code != 0 {
 		g.t.Fatalf("apply for id %d: %d", id, code)
 	}
-	register := protocol.RegisterBrokerToControllerRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id, BrokerAddress: b.addr}
+	register := protocol.RegisterBrokerToControllerRequestHeader{
+		ClusterName: "c", BrokerName: "b", BrokerID: id, BrokerAddress: b.addr,
+	}
 	if code := g.invoke(protocol.CodeControllerRegisterBroker, &register, nil, nil, nil); code != 0 {
 		g.t.Fatalf("register id %d: %d", id, code)
 	}
@@ -302,7 +309,8 @@ func (g *testGroup) broker(id, offset int64) *fakeBroker {
 // beat sends a heartbeat to every controller.
 func (b *fakeBroker) beat(timeout time.Duration) {
 	h := protocol.BrokerHeartbeatRequestHeader{
-		ClusterName: "c", BrokerName: "b", BrokerAddr: b.addr, BrokerID: b.id, Epoch: 1, MaxOffset: b.offset, TimeoutMillis: timeout.Milliseconds(),
+		ClusterName: "c", BrokerName: "b", BrokerAddr: b.addr, BrokerID: b.id, Epoch: 1, MaxOffset: b.offset,
+		TimeoutMillis: timeout.Milliseconds(),
 	}
 	for i := range b.g.cfgs {
 		_ = b.client.Oneway(b.g.addr(i), &protocol.Command{Code: protocol.CodeBrokerHeartbeat, Fields: protocol.HeaderFields(&h)})
@@ -345,7 +353,8 @@ func (b *fakeBroker) awaitMaster(id int64) int32 {
 // the broker already is master.
 func (g *testGroup) elect(id int64) (m protocol.MasterInfo, code protocol.ResponseCode) {
 	g.t.Helper()
-	code = g.invoke(protocol.CodeControllerElectMaster, &protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id}, nil, &m, nil)
+	code = g.invoke(protocol.CodeControllerElectMaster,
+		&protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id}, nil, &m, nil)
 	if code == protocol.RespControllerMasterStillExist && m.MasterBrokerID == id {
 		code = protocol.RespSuccess
 	}
@@ -362,7 +371,9 @@ func (g *testGroup) sync(ids ...int64) {
 		if slices.Equal(set.SyncStateSet, ids) {
 			return true
 		}
-		q := protocol.AlterSyncStateSetRequestHeader{BrokerName: "b", MasterBrokerID: info.MasterBrokerID, MasterEpoch: info.MasterEpoch}
+		q := protocol.AlterSyncStateSetRequestHeader{
+			BrokerName: "b", MasterBrokerID: info.MasterBrokerID, MasterEpoch: info.MasterEpoch,
+		}
 		set.SyncStateSet = ids
 		return g.invoke(protocol.CodeControllerAlterSyncStateSet, &q, &set, nil, nil) == protocol.RespSuccess
 	})
@@ -395,7 +406,9 @@ func TestDelayedHandover(t *testing.T) {
 	g.elect(1)
 	for i, want := range []protocol.ResponseCode{protocol.RespSuccess, protocol.RespControllerElectMasterFailed} {
 		g.sync(1, 2, 3)
-		q := protocol.ElectMasterRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: int64(2 + i), Designate: true, HandoverEpoch: 1}
+		q := protocol.ElectMasterRequestHeader{
+			ClusterName: "c", BrokerName: "b", BrokerID: int64(2 + i), Designate: true, HandoverEpoch: 1,
+		}
 		if code := g.invoke(protocol.CodeControllerElectMaster, &q, nil, nil, nil); code != want {
 			t.Errorf("handover to broker %d: code %d, want %d", q.BrokerID, code, want)
 		}
@@ -435,7 +448,8 @@ func TestFailover(t *testing.T) {
 			}
 			another := func() bool { return len(g.log.find("controller leads")) > 1 } // leader, after a stall of half a second
 			await(t, "events in the log", func() bool {
-				return another() || (len(g.log.find(logChanged)) >= 4 && len(g.log.find(logNotified)) == 2) // two elections, two living replicas at least
+				// two elections, two living replicas at least
+				return another() || (len(g.log.find(logChanged)) >= 4 && len(g.log.find(logNotified)) == 2)
 			})
 			lost := g.log.find(logLost)
 			elected := g.log.find(logElected)
@@ -449,7 +463,8 @@ func TestFailover(t *testing.T) {
 			if lost[0]["cause"] != tc.cause || lost[0]["id"] != "1" || elected[1]["id"] != "3" || notified[1]["replicas"] != "3" {
 				t.Errorf("%v\n%v\n%v", lost[0], elected[1], notified[1])
 			}
-			t.Logf("silent for %s, elected after %s, notified after %s", lost[0]["silent"], elected[1]["sinceLoss"], notified[1]["sinceLoss"])
+			t.Logf("silent for %s, elected after %s, notified after %s", lost[0]["silent"], elected[1]["sinceLoss"],
+				notified[1]["sinceLoss"])
 		})
 	}
 }
@@ -505,14 +520,18 @@ func TestRestart(t *testing.T) {
 		}
 	}
 	var registered protocol.RegisterBrokerToControllerResponseHeader
-	g.invoke(protocol.CodeControllerRegisterBroker, &protocol.RegisterBrokerToControllerRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: 2, BrokerAddress: two.addr}, nil, &registered, nil)
-	if m, code := g.elect(2); registered.MasterBrokerID != 1 || code != protocol.RespControllerMasterStillExist || m.MasterAddress != one.addr {
+	g.invoke(protocol.CodeControllerRegisterBroker,
+		&protocol.RegisterBrokerToControllerRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: 2,
+			BrokerAddress: two.addr}, nil, &registered, nil)
+	if m, code := g.elect(2); registered.MasterBrokerID != 1 || code != protocol.RespControllerMasterStillExist ||
+		m.MasterAddress != one.addr {
 		t.Errorf("a replica that starts now finds %+v, and asks to be master: code %d, %+v", registered, code, m)
 	}
 	var info protocol.BrokerReplicasInfo
 	g.invoke(protocol.CodeControllerGetSyncStateData, nil, []string{"b", "unknown"}, nil, &info)
 	b := info.ReplicasInfoTable["b"]
-	if len(info.ReplicasInfoTable) != 1 || b.MasterBrokerID == nil || *b.MasterBrokerID != 1 || b.MasterEpoch != 1 || len(b.InSyncReplicas) != 2 {
+	if len(info.ReplicasInfoTable) != 1 || b.MasterBrokerID == nil || *b.MasterBrokerID != 1 || b.MasterEpoch != 1 ||
+		len(b.InSyncReplicas) != 2 {
 		t.Errorf("%+v", info)
 	}
 	if n := len(g.log.find(logElected)); n != 1 {
@@ -552,12 +571,14 @@ func TestUncleanAtRunTime(t *testing.T) {
 	g.elect(1)
 	one.kill()
 	await(t, "no master", func() bool { return len(g.log.find("no master elected")) == 1 })
-	resp, err := g.client.Invoke(t.Context(), g.addr(0), &protocol.Command{Code: protocol.CodeUpdateControllerConfig, Body: []byte("enableElectUncleanMaster=true\n")})
+	resp, err := g.client.Invoke(t.Context(), g.addr(0),
+		&protocol.Command{Code: protocol.CodeUpdateControllerConfig, Body: []byte("enableElectUncleanMaster=true\n")})
 	if err != nil || resp.Status != 0 {
 		t.Fatalf("%+v, %v", resp, err)
 	}
 	two.awaitMaster(2)
-	if saved, err := os.ReadFile(g.cfgs[0].ConfigStorePath); err != nil || !strings.Contains(string(saved), "enableElectUncleanMaster=true") {
+	if saved, err := os.ReadFile(g.cfgs[0].ConfigStorePath); err != nil ||
+		!strings.Contains(string(saved), "enableElectUncleanMaster=true") {
 		t.Errorf("saved %s, %v", saved, err)
 	}
 }
@@ -566,11 +587,13 @@ func TestNotLeader(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, 3, nil)
 	for code := range map[protocol.RequestCode]bool{
-		protocol.CodeControllerAlterSyncStateSet: true, protocol.CodeControllerElectMaster: true, protocol.CodeControllerRegisterBroker: true,
+		protocol.CodeControllerAlterSyncStateSet: true, protocol.CodeControllerElectMaster: true,
+		protocol.CodeControllerRegisterBroker: true,
 		protocol.CodeControllerGetReplicaInfo: true, protocol.CodeControllerGetSyncStateData: true, protocol.CodeCleanBrokerData: true,
 		protocol.CodeControllerGetNextBrokerID: true, protocol.CodeControllerApplyBrokerID: true,
 	} {
-		fields := protocol.Fields{{Key: "brokerName", Value: "b"}, {Key: "masterBrokerId", Value: "1"}, {Key: "masterEpoch", Value: "1"}, {Key: "brokerId", Value: "1"},
+		fields := protocol.Fields{{Key: "brokerName", Value: "b"}, {Key: "masterBrokerId", Value: "1"},
+			{Key: "masterEpoch", Value: "1"}, {Key: "brokerId", Value: "1"},
 			{Key: "brokerAddress", Value: "a"}, {Key: "appliedBrokerId", Value: "1"}, {Key: "registerCheckCode", Value: "a;1"}}
 		cmd := &protocol.Command{Code: code, Fields: fields}
 		if code == protocol.CodeControllerAlterSyncStateSet {
@@ -592,7 +615,9 @@ func TestNotLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := fmt.Sprintf("n0:%s;n1:%s;n2:%s;", g.addr(0), g.addr(1), g.addr(2))
-		return m == protocol.GetMetaDataResponseHeader{Group: "group1", LeaderID: fmt.Sprintf("n%d", leader), LeaderAddress: g.addr(leader), Peers: want}
+		return m == protocol.GetMetaDataResponseHeader{
+			Group: "group1", LeaderID: fmt.Sprintf("n%d", leader), LeaderAddress: g.addr(leader), Peers: want,
+		}
 	})
 }
 
@@ -623,7 +648,8 @@ func TestJRaftSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	host := g.cfgs[leader].BindAddress
-	want := protocol.GetMetaDataResponseHeader{Group: "jRaft-Controller", LeaderID: host + ":9880", LeaderAddress: host + ":9770", IsLeader: true,
+	want := protocol.GetMetaDataResponseHeader{Group: "jRaft-Controller", LeaderID: host + ":9880",
+		LeaderAddress: host + ":9770", IsLeader: true,
 		Peers: strings.ReplaceAll(g.cfgs[0].JRaftAddrs, ",", ";") + ";"}
 	if m != want {
 		t.Errorf("%+v, want %+v", m, want)
@@ -634,7 +660,10 @@ func TestJRaftSettings(t *testing.T) {
 func TestGarbageOnThePort(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, 1, nil)
-	for _, garbage := range []string{"RAFT\xff\xff{", "RAFT\x00\x02{}", "RAFT\x00\x02[]", "RUST\x00\x02{}", "R", "GET / HTTP/1.1\r\n\r\n", "\x00\x00\x00\x08\x00\x00\x00\xff{}{}"} {
+	for _, garbage := range []string{
+		"RAFT\xff\xff{", "RAFT\x00\x02{}", "RAFT\x00\x02[]", "RUST\x00\x02{}", "R", "GET / HTTP/1.1\r\n\r\n",
+		"\x00\x00\x00\x08\x00\x00\x00\xff{}{}",
+	} {
 		nc, err := net.Dial("tcp", g.addr(0))
 		if err != nil {
 			t.Fatal(err)
@@ -663,22 +692,28 @@ func TestBadRequests(t *testing.T) {
 		fields protocol.Fields
 		want   protocol.ResponseCode
 	}{
-		{protocol.CodeBrokerHeartbeat, "", protocol.Fields{{Key: "clusterName", Value: "c"}, {Key: "brokerAddr", Value: "a"}, name}, protocol.RespControllerInvalidRequest},
+		{protocol.CodeBrokerHeartbeat, "", protocol.Fields{{Key: "clusterName", Value: "c"}, {Key: "brokerAddr", Value: "a"}, name},
+			protocol.RespControllerInvalidRequest},
 		{protocol.CodeBrokerHeartbeat, "", nil, protocol.RespSystemError},
 		{protocol.CodeControllerGetReplicaInfo, "", nil, protocol.RespSystemError},
-		{protocol.CodeControllerGetReplicaInfo, "", protocol.Fields{{Key: "brokerName", Value: "x"}}, protocol.RespControllerBrokerMetadataNotExist},
-		{protocol.CodeControllerAlterSyncStateSet, "{", protocol.Fields{name, {Key: "masterBrokerId", Value: "1"}, {Key: "masterEpoch", Value: "1"}}, protocol.RespSystemError},
+		{protocol.CodeControllerGetReplicaInfo, "", protocol.Fields{{Key: "brokerName", Value: "x"}},
+			protocol.RespControllerBrokerMetadataNotExist},
+		{protocol.CodeControllerAlterSyncStateSet, "{",
+			protocol.Fields{name, {Key: "masterBrokerId", Value: "1"}, {Key: "masterEpoch", Value: "1"}}, protocol.RespSystemError},
 		{protocol.CodeControllerGetSyncStateData, "{", nil, protocol.RespSystemError},
 		{protocol.CodeControllerElectMaster, "", protocol.Fields{name, {Key: "brokerId", Value: "one"}}, protocol.RespSystemError},
-		{protocol.CodeCleanBrokerData, "", protocol.Fields{name, {Key: "brokerControllerIdsToClean", Value: "1;x"}}, protocol.RespControllerInvalidCleanBrokerMetadata},
-		{protocol.CodeCleanBrokerData, "", protocol.Fields{name, {Key: "brokerControllerIdsToClean", Value: "1"}}, protocol.RespControllerInvalidCleanBrokerMetadata},
+		{protocol.CodeCleanBrokerData, "", protocol.Fields{name, {Key: "brokerControllerIdsToClean", Value: "1;x"}},
+			protocol.RespControllerInvalidCleanBrokerMetadata},
+		{protocol.CodeCleanBrokerData, "", protocol.Fields{name, {Key: "brokerControllerIdsToClean", Value: "1"}},
+			protocol.RespControllerInvalidCleanBrokerMetadata},
 		{protocol.CodeUpdateControllerConfig, "configStorePath=/tmp/x", nil, protocol.RespNoPermission},
 		{protocol.CodeUpdateControllerConfig, `a=\u1`, nil, protocol.RespSystemError},
 		{protocol.CodeUpdateControllerConfig, "", nil, 0},
 		{protocol.CodeUpdateControllerConfig, "enableElectUncleanMaster=x", nil, protocol.RespInvalidParameter},
 		{protocol.CodeSendMessage, "", nil, protocol.RespRequestCodeNotSupported},
 	} {
-		resp, err := g.client.Invoke(t.Context(), g.addr(g.leader()), &protocol.Command{Code: tc.code, Fields: tc.fields, Body: []byte(tc.body)})
+		resp, err := g.client.Invoke(t.Context(), g.addr(g.leader()),
+			&protocol.Command{Code: tc.code, Fields: tc.fields, Body: []byte(tc.body)})
 		if err != nil || resp.Status != tc.want || (resp.Remark == "") != (tc.want == 0) {
 			t.Errorf("%d %q %v: %+v, %v; want code %d", tc.code, tc.body, tc.fields, resp, err, tc.want)
 		}

@@ -55,7 +55,8 @@ func (a *applyIDEvent) apply(s *syncStateInfo) (*syncStateInfo, status) {
 	case a.ID < firstID:
 		return s, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d: ids begin at %d", a.ID, firstID)
 	case s == nil && a.ID != firstID:
-		return nil, rejected(protocol.RespControllerBrokerIDInvalid, "broker id %d: no broker of this name is known, so the id has to be %d",
+		return nil, rejected(protocol.RespControllerBrokerIDInvalid,
+			"broker id %d: no broker of this name is known, so the id has to be %d",
 			a.ID, firstID)
 	case s == nil:
 		s = &syncStateInfo{Cluster: a.Cluster, NextID: firstID}

@@ -54,7 +54,9 @@ func TestEvents(t *testing.T) {
 		})
 	}
 	first := &syncStateInfo{Cluster: "c", NextID: 2, Replicas: map[int64]replica{1: {"a:1", "a"}}}
-	elected := &syncStateInfo{Cluster: "c", NextID: 2, Replicas: first.Replicas, Master: 1, MasterEpoch: 1, InSync: []int64{1}, SetEpoch: 1}
+	elected := &syncStateInfo{
+		Cluster: "c", NextID: 2, Replicas: first.Replicas, Master: 1, MasterEpoch: 1, InSync: []int64{1}, SetEpoch: 1,
+	}
 	for _, tc := range []struct {
 		name   string
 		before *syncStateInfo
@@ -87,7 +89,8 @@ func TestEvents(t *testing.T) {
 		{"register as before", three(), event{Register: &registerEvent{2, "a:2", ""}}, nil, 0},
 		{"register a copy", three(), event{Register: &registerEvent{2, "b:2", "a:2"}}, nil, 2014},
 		{"register as before, alive", three(), event{Register: &registerEvent{2, "a:2", "a:2"}}, nil, 0},
-		{"register elsewhere", three(), event{Register: &registerEvent{2, "b:2", ""}}, with(func(s *syncStateInfo) { s.Replicas[2] = replica{"b:2", "b"} }), 0},
+		{"register elsewhere", three(), event{Register: &registerEvent{2, "b:2", ""}},
+			with(func(s *syncStateInfo) { s.Replicas[2] = replica{"b:2", "b"} }), 0},
 
 		{"alter nobody", nil, event{Alter: &alterEvent{1, 2, 5, []int64{1}, []int64{1}}}, nil, 2013},
 		{"alter to the same", three(), event{Alter: &alterEvent{9, 9, 9, []int64{2, 1, 2}, nil}}, nil, 2013},
@@ -114,7 +117,8 @@ func TestEvents(t *testing.T) {
 		{"the master lives", three(), event{Elect: &electEvent{ID: -1, Alive: candidates(2, 1)}}, nil, 2011},
 		{"a slave asks, the master lives", three(), event{Elect: &electEvent{ID: 2, Alive: candidates(2, 1)}}, nil, 2011},
 		{"the master is dead", three(), event{Elect: &electEvent{ID: -1, Alive: candidates(3, 2)}}, became(2), 0},
-		{"only a replica that is behind lives", three(), event{Elect: &electEvent{ID: -1, Alive: candidates(3)}}, with(masterless), 2004},
+		{"only a replica that is behind lives", three(), event{Elect: &electEvent{ID: -1, Alive: candidates(3)}},
+			with(masterless), 2004},
 		{"only a replica that is behind lives and asks", three(), event{Elect: &electEvent{ID: 3, Alive: candidates(3)}}, nil, 2012},
 		{"still no master", with(masterless), event{Elect: &electEvent{ID: -1, Alive: candidates(3)}}, nil, 2004},
 		{"better lose messages", three(), event{Elect: &electEvent{ID: -1, Unclean: true, Alive: candidates(3)}}, became(3), 0},
@@ -122,7 +126,8 @@ func TestEvents(t *testing.T) {
 		{"a stranger lives", three(), event{Elect: &electEvent{ID: -1, Unclean: true, Alive: candidates(9)}}, with(masterless), 2004},
 		{"designated", three(), event{Elect: &electEvent{ID: 2, Designate: true, Alive: candidates(1, 2, 3)}}, became(2), 0},
 		{"designated, behind", three(), event{Elect: &electEvent{ID: 3, Designate: true, Alive: candidates(1, 2, 3)}}, nil, 2012},
-		{"designated, master already", three(), event{Elect: &electEvent{ID: 1, Designate: true, Alive: candidates(1, 2, 3)}}, nil, 2011},
+		{"designated, master already", three(),
+			event{Elect: &electEvent{ID: 1, Designate: true, Alive: candidates(1, 2, 3)}}, nil, 2011},
 
 		{"clean nobody", nil, event{Clean: &cleanEvent{}}, nil, 2009},
 		{"clean all with a master", three(), event{Clean: &cleanEvent{}}, nil, 2009},

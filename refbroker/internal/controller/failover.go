@@ -49,7 +49,8 @@ func (c *Controller) watch() {
 
 func (c *Controller) handleLosses(losses []brokerLoss) {
 	for _, l := range losses {
-		c.log.Info("broker lost", "cluster", l.cluster, "broker", l.name, "id", l.id, "addr", l.addr, "cause", l.cause, "silent", l.silent)
+		c.log.Info("broker lost", "cluster", l.cluster, "broker", l.name, "id", l.id, "addr", l.addr, "cause", l.cause,
+			"silent", l.silent)
 		c.spawn(func() { c.replaceMaster(l) })
 	}
 }

@@ -92,7 +92,8 @@ var leaderHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: 
 func (v *victim) appendEntries(prev, prevTerm uint64, entries ...*raft.Log) bool {
 	var resp raft.AppendEntriesResponse
 	err := v.leader.AppendEntries("n0", "n0", &raft.AppendEntriesRequest{
-		RPCHeader: leaderHeader, Term: leaderTerm, PrevLogEntry: prev, PrevLogTerm: prevTerm, Entries: entries, LeaderCommitIndex: maxIndex,
+		RPCHeader: leaderHeader, Term: leaderTerm, PrevLogEntry: prev, PrevLogTerm: prevTerm, Entries: entries,
+		LeaderCommitIndex: maxIndex,
 	}, &resp)
 	return err == nil && resp.Success
 }
@@ -118,7 +119,8 @@ const (
 func TestInvalidRaftRequests(t *testing.T) {
 	t.Parallel()
 	v := startVictim(t)
-	if !v.installSnapshot(10, 2, v.voters(), validSnapshot) || !v.appendEntries(10, 2, &raft.Log{Index: 11, Term: 2, Data: []byte(validEvent)}) {
+	if !v.installSnapshot(10, 2, v.voters(), validSnapshot) ||
+		!v.appendEntries(10, 2, &raft.Log{Index: 11, Term: 2, Data: []byte(validEvent)}) {
 		t.Fatal("valid requests are rejected")
 	}
 	for name, l := range map[string]*raft.Log{
@@ -173,7 +175,8 @@ func TestInvalidEntryInLog(t *testing.T) {
 func FuzzRaftRequests(f *testing.F) {
 	const snapshot, localSnapshot, restart = 250, 251, 252 // the other kinds are types of entries
 	f.Add([]byte{0, 1, 1, 2, 2, 1, 2, 2, 3, 2, localSnapshot, 0, 0, 0, 0, 1, 1, 1, 2, 3}, validEvent)
-	f.Add([]byte{snapshot, 0, 0, 100, 2, 1, 100, 2, 101, 2, snapshot, 0, 0, 50, 3, restart, 0, 0, 0, 0, 1, 101, 2, 102, 3}, validSnapshot)
+	f.Add([]byte{snapshot, 0, 0, 100, 2, 1, 100, 2, 101, 2, snapshot, 0, 0, 50, 3, restart, 0, 0, 0, 0, 1, 101, 2, 102, 3},
+		validSnapshot)
 	f.Add([]byte{99, 1, 1, 2, 2, 5, 1, 1, 2, 2, 5, 0, 0, 1, 2, 1, 1, 1, 9, 2, snapshot, 0, 0, 9, 2}, "x")
 	f.Fuzz(func(t *testing.T, steps []byte, data string) {
 		v := startVictim(t)
@@ -200,7 +203,8 @@ func FuzzRaftPort(f *testing.F) {
 	const header = "\xafProtocolVersion\x03\xa4Term\x09"
 	f.Add("RAFT\x00\x02{}", false)
 	f.Add("RAFA\xffNODE v1", false)
-	f.Add("\x00\x85"+header+"\xacPrevLogEntry\x01\xabPrevLogTerm\x01\xa7Entries\x92\x83\xa5Index\x02\xa4Term\x02\xa4Type\x01\xc0", true)
+	f.Add("\x00\x85"+header+"\xacPrevLogEntry\x01\xabPrevLogTerm\x01\xa7Entries\x92\x83\xa5Index\x02\xa4Term\x02\xa4Type\x01\xc0",
+		true)
 	f.Add("\x01\x83"+header+"\xa9Candidate\xa2n1", true)
 	f.Add("\x02\x85"+header+"\xafSnapshotVersion\x01\xadConfiguration\xa1x\xa4Size\x02{}", true)
 	f.Add("\x03\x82"+header+"\x04\x82"+header, true)

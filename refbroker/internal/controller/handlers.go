@@ -142,7 +142,12 @@ func (c *Controller) alterSyncStateSet(r *remoting.Request) *protocol.Command {
 	if err := errors.Join(protocol.DecodeHeader(r.Fields, &q), protocol.UnmarshalRequest(r.Body, &wanted)); err != nil {
 		return systemError(err)
 	}
-	a := &alterEvent{Master: q.MasterBrokerID, MasterEpoch: q.MasterEpoch, SetEpoch: wanted.SyncStateSetEpoch, InSync: wanted.SyncStateSet}
+	a := &alterEvent{
+		Master:      q.MasterBrokerID,
+		MasterEpoch: q.MasterEpoch,
+		SetEpoch:    wanted.SyncStateSetEpoch,
+		InSync:      wanted.SyncStateSet,
+	}
 	if s := c.leaderState(q.BrokerName); s != nil {
 		// Remaining members need not be alive; otherwise one dead member would keep all others from leaving.
 		a.Alive = append(c.aliveIDs(q.BrokerName), s.InSync...)
@@ -154,8 +159,10 @@ func (c *Controller) alterSyncStateSet(r *remoting.Request) *protocol.Command {
 	if o.status != statusOK {
 		return newResponse(o.status, &protocol.AlterSyncStateSetResponseHeader{}, nil)
 	}
-	c.log.Info("replicas in sync", "broker", q.BrokerName, "ids", o.after.InSync, "before", o.before.InSync, "epoch", o.after.SetEpoch)
-	return newResponse(statusOK, &protocol.AlterSyncStateSetResponseHeader{NewSyncStateSetEpoch: o.after.SetEpoch}, o.after.syncState())
+	c.log.Info("replicas in sync", "broker", q.BrokerName, "ids", o.after.InSync, "before", o.before.InSync, "epoch",
+		o.after.SetEpoch)
+	return newResponse(statusOK, &protocol.AlterSyncStateSetResponseHeader{NewSyncStateSetEpoch: o.after.SetEpoch},
+		o.after.syncState())
 }
 
 func (c *Controller) aliveIDs(name string) []int64 {

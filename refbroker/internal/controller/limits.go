@@ -15,8 +15,9 @@ const (
 )
 
 var (
-	errBrokerLimit = fmt.Errorf("the controller has reached its limit of %d brokers; remove unused ones with cleanBrokerMetadata", maxBrokers)
-	errLongName    = fmt.Errorf("the names, address and check code of a broker may have at most %d bytes each", maxNameBytes)
+	errBrokerLimit = fmt.Errorf("the controller has reached its limit of %d brokers; remove unused ones with cleanBrokerMetadata",
+		maxBrokers)
+	errLongName = fmt.Errorf("the names, address and check code of a broker may have at most %d bytes each", maxNameBytes)
 )
 
 // admitID returns an error if a request for a broker id exceeds a limit. Concurrent requests can

@@ -22,7 +22,9 @@ func TestBrokerLimits(t *testing.T) {
 	}
 	beat := func(name string, want protocol.ResponseCode) {
 		t.Helper()
-		h := protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: name, BrokerID: firstID, BrokerAddr: "a:1", TimeoutMillis: long.Milliseconds()}
+		h := protocol.BrokerHeartbeatRequestHeader{
+			ClusterName: "c", BrokerName: name, BrokerID: firstID, BrokerAddr: "a:1", TimeoutMillis: long.Milliseconds(),
+		}
 		if code := g.invoke(protocol.CodeBrokerHeartbeat, &h, nil, nil, nil); code != want {
 			t.Errorf("heartbeat of %.10s: code %d, want %d", name, code, want)
 		}

@@ -65,7 +65,8 @@ func (l *liveness) recordHeartbeat(h *protocol.BrokerHeartbeatRequestHeader, con
 	if p == nil {
 		p = &lastHeartbeat{}
 		appeared = true
-		l.live[identity{strings.Clone(who.cluster), strings.Clone(who.name), who.id, strings.Clone(who.addr)}] = p // do not retain the header
+		// do not retain the header
+		l.live[identity{strings.Clone(who.cluster), strings.Clone(who.name), who.id, strings.Clone(who.addr)}] = p
 		delete(l.lost, who)
 	}
 	other := p.other

@@ -13,7 +13,8 @@ import (
 func TestLiveness(t *testing.T) {
 	t.Parallel()
 	beat := func(l *liveness, id int64, life time.Duration, conn *remoting.Conn) {
-		l.recordHeartbeat(&protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id, TimeoutMillis: life.Milliseconds()}, conn)
+		l.recordHeartbeat(&protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: "b", BrokerID: id,
+			TimeoutMillis: life.Milliseconds()}, conn)
 	}
 	one := identity{"c", "b", 1, ""}
 	two := identity{"c", "b", 2, ""}
@@ -135,7 +136,9 @@ func TestLostTogether(t *testing.T) {
 	g.elect(1)
 	g.sync(1, 2, 3)
 	two.hang()
-	if _, err := two.client.Invoke(t.Context(), g.addr(0), &protocol.Command{Code: protocol.CodeControllerGetMetadataInfo}); err != nil { // its last heartbeat has arrived
+	// its last heartbeat has arrived
+	if _, err := two.client.Invoke(t.Context(), g.addr(0),
+		&protocol.Command{Code: protocol.CodeControllerGetMetadataInfo}); err != nil {
 		t.Fatal(err)
 	}
 	l := g.nodes[0].live

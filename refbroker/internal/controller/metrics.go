@@ -33,12 +33,14 @@ func newMetrics(c *Controller) *metrics {
 		return exporter.Histogram(name, help, latencyBuckets, labels...)
 	}
 	return &metrics{
-		c:               c,
-		requests:        exporter.Counter("request_total", "Requests handled.", "request_type", "request_handle_status"),
-		latency:         histogram("request_latency_microseconds", "Time from a request to its response.", "request_type"),
-		proposals:       exporter.Counter("dledger_op_total", "Events proposed to the Raft log.", "dledger_operation", "dLedger_operation_status"),
-		proposalLatency: histogram("dledger_op_latency_microseconds", "Time until an event was committed.", "dledger_operation", "dLedger_operation_status"),
-		elections:       exporter.Counter("election_total", "Elections of a master.", "cluster", "broker_set", "election_result"),
+		c:        c,
+		requests: exporter.Counter("request_total", "Requests handled.", "request_type", "request_handle_status"),
+		latency:  histogram("request_latency_microseconds", "Time from a request to its response.", "request_type"),
+		proposals: exporter.Counter("dledger_op_total", "Events proposed to the Raft log.", "dledger_operation",
+			"dLedger_operation_status"),
+		proposalLatency: histogram("dledger_op_latency_microseconds", "Time until an event was committed.",
+			"dledger_operation", "dLedger_operation_status"),
+		elections: exporter.Counter("election_total", "Elections of a master.", "cluster", "broker_set", "election_result"),
 	}
 }
 

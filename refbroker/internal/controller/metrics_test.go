@@ -47,7 +47,9 @@ func TestMetricsOfAnyName(t *testing.T) {
 		c.Metrics.Type = "PROM"
 		c.Metrics.Port = 0
 	})
-	h := protocol.BrokerHeartbeatRequestHeader{ClusterName: "c", BrokerName: "\xff", BrokerAddr: "127.0.0.1:1", BrokerID: 1, TimeoutMillis: time.Hour.Milliseconds()}
+	h := protocol.BrokerHeartbeatRequestHeader{
+		ClusterName: "c", BrokerName: "\xff", BrokerAddr: "127.0.0.1:1", BrokerID: 1, TimeoutMillis: time.Hour.Milliseconds(),
+	}
 	if code := g.invoke(protocol.CodeBrokerHeartbeat, &h, nil, nil, nil); code != protocol.RespSuccess {
 		t.Fatalf("heartbeat: code %d", code)
 	}

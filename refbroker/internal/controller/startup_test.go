@@ -113,15 +113,22 @@ func TestRejectedDirectories(t *testing.T) {
 		damage func(t *testing.T, dir string, cfg *Config) // dir is the controller's own
 		words  []string
 	}{
-		{"foreign", func(t *testing.T, dir string, _ *Config) { remove(t, dir, ownerFile) }, []string{"lacks controller.json", "move it away"}},
-		{"owner damaged", func(t *testing.T, dir string, _ *Config) { damage(t, dir, ownerFile, 5) }, []string{"damaged", "controller.json", "move it away"}},
-		{"log missing", func(t *testing.T, dir string, _ *Config) { remove(t, dir, logFile) }, []string{"lacks raft.db", "damaged", "move it away"}},
-		{"log overwritten", func(t *testing.T, dir string, _ *Config) { damage(t, dir, logFile, 0) }, []string{"damaged", "move it away"}},
-		{"log's pages damaged", func(t *testing.T, dir string, _ *Config) { damage(t, dir, logFile, 8192) }, []string{"damaged", "move it away"}},
+		{"foreign", func(t *testing.T, dir string, _ *Config) { remove(t, dir, ownerFile) },
+			[]string{"lacks controller.json", "move it away"}},
+		{"owner damaged", func(t *testing.T, dir string, _ *Config) { damage(t, dir, ownerFile, 5) },
+			[]string{"damaged", "controller.json", "move it away"}},
+		{"log missing", func(t *testing.T, dir string, _ *Config) { remove(t, dir, logFile) },
+			[]string{"lacks raft.db", "damaged", "move it away"}},
+		{"log overwritten", func(t *testing.T, dir string, _ *Config) { damage(t, dir, logFile, 0) },
+			[]string{"damaged", "move it away"}},
+		{"log's pages damaged", func(t *testing.T, dir string, _ *Config) { damage(t, dir, logFile, 8192) },
+			[]string{"damaged", "move it away"}},
 		{"log cut short", func(t *testing.T, dir string, _ *Config) { cut(t, dir, 9000) }, []string{"damaged", "move it away"}},
 		{"log empty", func(t *testing.T, dir string, _ *Config) { cut(t, dir, 0) }, []string{"damaged", "move it away"}},
-		{"another group", func(_ *testing.T, _ string, c *Config) { c.Group = "other" }, []string{`belongs to controller n0 of group "group1"`, "set controllerStorePath"}},
-		{"other controllers", func(_ *testing.T, _ string, c *Config) { c.Peers += ";n7-127.0.0.1:1" }, []string{"made for the controllers [n0]", "name [n0 n7]", "fix"}},
+		{"another group", func(_ *testing.T, _ string, c *Config) { c.Group = "other" },
+			[]string{`belongs to controller n0 of group "group1"`, "set controllerStorePath"}},
+		{"other controllers", func(_ *testing.T, _ string, c *Config) { c.Peers += ";n7-127.0.0.1:1" },
+			[]string{"made for the controllers [n0]", "name [n0 n7]", "fix"}},
 		{"a later version", func(t *testing.T, dir string, _ *Config) {
 			if err := os.WriteFile(filepath.Join(dir, ownerFile), []byte(`{"version":2}`), 0o644); err != nil {
 				t.Fatal(err)
@@ -279,7 +286,8 @@ func TestRejectedByPeers(t *testing.T) {
 	if err := c.Start(); err != nil {
 		t.Errorf("a controller that has moved: %v", err)
 	}
-	if told := g.log.find("controller settings do not match"); len(told) != 1 || !strings.Contains(told[0]["reason"], "the settings here have it at "+g.addr(0)) {
+	if told := g.log.find("controller settings do not match"); len(told) != 1 ||
+		!strings.Contains(told[0]["reason"], "the settings here have it at "+g.addr(0)) {
 		t.Errorf("told %v", told)
 	}
 	if err := c.Close(); err != nil {

@@ -197,7 +197,8 @@ func openRaftFiles(cfg *Config, path string) (f *storage, err error) {
 	}
 	logs, snaps, err := open(name)
 	if errors.Is(err, bolterrors.ErrTimeout) {
-		return nil, storeErrorf("%s is in use by another process; stop that controller, or set controllerDLegerSelfId or controllerStorePath", path)
+		return nil, storeErrorf(
+			"%s is in use by another process; stop that controller, or set controllerDLegerSelfId or controllerStorePath", path)
 	}
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOSPC) {
 		return nil, fmt.Errorf("open the controller's directory: %w", err)

@@ -79,7 +79,9 @@ type raftStream struct {
 	warned map[string]bool       // the warnings that were logged
 }
 
-func newRaftStream(network vnet.Network, g *group, gate *auth.NodeGate, token string, log *slog.Logger, hasLog func() bool) *raftStream {
+func newRaftStream(
+	network vnet.Network, g *group, gate *auth.NodeGate, token string, log *slog.Logger, hasLog func() bool,
+) *raftStream {
 	s := &raftStream{
 		network:      network,
 		gate:         gate,
@@ -384,7 +386,8 @@ func (s *raftStream) checkDuplicateID(g *handshake) string {
 	case resp == alreadyRunning(g.From):
 		return fmt.Sprintf("%s, at %s and not at %s", resp, has.raft, g.Addr)
 	}
-	s.warnOnce(fmt.Sprintf("controller %s says that it is at %s, the settings here have it at %s, where it does not respond: correct them",
+	s.warnOnce(fmt.Sprintf(
+		"controller %s says that it is at %s, the settings here have it at %s, where it does not respond: correct them",
 		g.From, g.Addr, has.raft))
 	return ""
 }

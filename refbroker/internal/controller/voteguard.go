@@ -24,8 +24,9 @@ type voteGuard struct {
 	caughtUp      bool
 }
 
-var errNotCaughtUp = errors.New("this controller has an empty directory, and does not vote while a third one may have a longer log; " +
-	"start all controllers, with an empty directory where the old one is gone for good")
+var errNotCaughtUp = errors.New(
+	"this controller has an empty directory, and does not vote while a third one may have a longer log; " +
+		"start all controllers, with an empty directory where the old one is gone for good")
 
 // Consumer returns the requests that pass the filter.
 func (n *voteGuard) Consumer() <-chan raft.RPC { return n.rpcs }

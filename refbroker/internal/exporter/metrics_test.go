@@ -32,7 +32,8 @@ func serveLabelled(t *testing.T, setting string, log *slog.Logger, source promet
 // TestLabelsOfSettings: they may have any name, as in Java, also one that a metric or the node has.
 func TestLabelsOfSettings(t *testing.T) {
 	t.Parallel()
-	got := serveLabelled(t, "service..name:shop, room:b12,9th:x,topic:none,node_id:none", slog.New(slog.DiscardHandler), newExample())
+	got := serveLabelled(t, "service..name:shop, room:b12,9th:x,topic:none,node_id:none", slog.New(slog.DiscardHandler),
+		newExample())
 	for name, labels := range map[string][]string{
 		"rocketmq_messages_in_total": {"service_name=shop", "_room=b12", "_th=x", "topic=orders", "node_id=broker-a"},
 		"rocketmq_message_size":      {"service_name=shop", "topic=none", "node_id=broker-a"},

@@ -236,9 +236,16 @@ func (p *pusher) metric(f *dto.MetricFamily, changed []series) *otlp.Metric {
 	}
 	switch f.GetType() {
 	case dto.MetricType_COUNTER:
-		m.Data = &otlp.Metric_Sum{Sum: &otlp.Sum{DataPoints: points(changed, series.number), AggregationTemporality: counted, IsMonotonic: true}}
+		m.Data = &otlp.Metric_Sum{Sum: &otlp.Sum{
+			DataPoints:             points(changed, series.number),
+			AggregationTemporality: counted,
+			IsMonotonic:            true,
+		}}
 	case dto.MetricType_HISTOGRAM:
-		m.Data = &otlp.Metric_Histogram{Histogram: &otlp.Histogram{DataPoints: points(changed, series.histogram), AggregationTemporality: counted}}
+		m.Data = &otlp.Metric_Histogram{Histogram: &otlp.Histogram{
+			DataPoints:             points(changed, series.histogram),
+			AggregationTemporality: counted,
+		}}
 	default:
 		m.Data = &otlp.Metric_Gauge{Gauge: &otlp.Gauge{DataPoints: points(changed, series.number)}}
 	}
@@ -254,7 +261,9 @@ func points[T any](changed []series, point func(series) T) (all []T) {
 
 // otlpNameAndUnit returns the name and unit that Java's nodes use in OTLP. The Prometheus name ends in the unit.
 func otlpNameAndUnit(metric string) (string, string) {
-	for end, unit := range map[string]string{"_milliseconds": "milliseconds", "_microseconds": "us", "_seconds": "seconds", "_bytes": "bytes"} {
+	for end, unit := range map[string]string{
+		"_milliseconds": "milliseconds", "_microseconds": "us", "_seconds": "seconds", "_bytes": "bytes",
+	} {
 		name, ok := strings.CutSuffix(metric, end)
 		switch {
 		case ok && strings.HasSuffix(name, "_behind"): // the unit is part of Java's name too

@@ -35,10 +35,12 @@ type example struct {
 func newExample() *example {
 	e := &example{
 		prometheus.NewRegistry(),
-		prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rocketmq_messages_in_total", Help: "Sent."}, []string{"topic", "is_system"}),
+		prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rocketmq_messages_in_total", Help: "Sent."},
+			[]string{"topic", "is_system"}),
 		prometheus.NewHistogram(prometheus.HistogramOpts{Name: "rocketmq_message_size", Help: "Bytes.", Buckets: []float64{2, 5}}),
 	}
-	late := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "rocketmq_pop_revive_latency_milliseconds", Help: "Overdue."}, []string{"queue_id"})
+	late := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "rocketmq_pop_revive_latency_milliseconds", Help: "Overdue."},
+		[]string{"queue_id"})
 	late.WithLabelValues("3").Set(70)
 	behind := prometheus.NewGauge(prometheus.GaugeOpts{Name: "rocketmq_storage_flush_behind_bytes", Help: "Not on disk."})
 	e.MustRegister(e.in, e.sizes, late, behind)
@@ -136,10 +138,11 @@ func TestDelta(t *testing.T) {
 	var got *otlp.ResourceMetrics
 	var lost error
 	e := newExample()
-	p := &pusher{source: e, delta: true, since: time.Unix(1, 0), timeout: time.Hour, log: slog.New(slog.NewTextHandler(&said, nil)), send: func(_ context.Context, m *otlp.ResourceMetrics) error {
-		got = m
-		return lost
-	}}
+	p := &pusher{source: e, delta: true, since: time.Unix(1, 0), timeout: time.Hour,
+		log: slog.New(slog.NewTextHandler(&said, nil)), send: func(_ context.Context, m *otlp.ResourceMetrics) error {
+			got = m
+			return lost
+		}}
 	from := p.since
 	for i, step := range []struct {
 		change func()
@@ -195,11 +198,12 @@ func TestUnresponsiveCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer
 		exports := 0
-		p := &pusher{source: newExample(), timeout: 3 * time.Second, log: slog.New(slog.NewTextHandler(&said, nil)), send: func(ctx context.Context, _ *otlp.ResourceMetrics) error {
-			exports++
-			<-ctx.Done()
-			return ctx.Err()
-		}}
+		p := &pusher{source: newExample(), timeout: 3 * time.Second, log: slog.New(slog.NewTextHandler(&said, nil)),
+			send: func(ctx context.Context, _ *otlp.ResourceMetrics) error {
+				exports++
+				<-ctx.Done()
+				return ctx.Err()
+			}}
 		e := p.start(time.Minute)
 		time.Sleep(time.Hour + time.Second) // of the test's own clock; the last export runs
 		began := time.Now()

@@ -15,7 +15,9 @@ import (
 
 func nodeGate(t *testing.T, secret string, allow bool) *auth.NodeGate {
 	t.Helper()
-	settings := auth.NodeSettings{InnerClient: fmt.Sprintf(`{"accessKey":"node","secretKey":%q}`, secret), AllowUnauthenticatedNodes: allow}
+	settings := auth.NodeSettings{
+		InnerClient: fmt.Sprintf(`{"accessKey":"node","secretKey":%q}`, secret), AllowUnauthenticatedNodes: allow,
+	}
 	g, err := auth.NewNodeGate(settings, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

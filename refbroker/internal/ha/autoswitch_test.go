@@ -303,7 +303,8 @@ func TestExpiredLog(t *testing.T) {
 	if err := a.st.Flush(); err != nil { // what is not durable does not expire
 		t.Fatal(err)
 	}
-	eventually(t, "the queues have everything", func() bool { return a.st.Stats().Dispatched == a.st.MaxPhysical() }) // nor does what they lack
+	// nor does what they lack
+	eventually(t, "the queues have everything", func() bool { return a.st.Stats().Dispatched == a.st.MaxPhysical() })
 	a.st.DeleteExpired()
 	eventually(t, "the first files expire", func() bool { return a.st.MinPhysical() > stopped })
 	eventually(t, "only the last file is left", func() bool { return a.st.MaxPhysical()-a.st.MinPhysical() < testFileSize })

@@ -110,7 +110,9 @@ func TestMasterHasTheLastFileOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	master.st.DeleteExpired()
-	eventually(t, "only the last file is left", func() bool { return master.st.MaxPhysical()-master.st.MinPhysical() < testFileSize })
+	eventually(t, "only the last file is left", func() bool {
+		return master.st.MaxPhysical()-master.st.MinPhysical() < testFileSize
+	})
 	end := master.put("n", 1)
 	slave.follow(0, master)
 	eventually(t, "the next message", func() bool { return slave.st.MaxPhysical() == end })

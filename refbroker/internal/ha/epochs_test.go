@@ -41,7 +41,8 @@ func TestFirstEpochWithDamagedBackup(t *testing.T) {
 	disk := vfstest.NewDisk(1, 0)
 	want := []Epoch{{Epoch: 1}}
 	e := &epochCache{fs: disk, path: "/epochs"}
-	if err := errors.Join(e.set(want), disk.Rename(e.path, e.path+".tmp"), vfstest.Replace(disk, e.path+".bak", []byte("1"))); err != nil {
+	if err := errors.Join(e.set(want), disk.Rename(e.path, e.path+".tmp"),
+		vfstest.Replace(disk, e.path+".bak", []byte("1"))); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := openEpochs(disk, e.path); err != nil || !slices.Equal(got.all, want) {

@@ -21,7 +21,9 @@
 //   - a slave reports as soon as it is connected, and reconnects within milliseconds;
 //   - if a slave's log ends after the master's, or before the master's begins, the master closes the connection
 //     and logs the reason;
-//   - a master sends, and a slave writes, only records that match their checksums, and only to a log that agrees with its master's;
+//   - a master sends, and a slave writes, only records that match their checksums, and only to a log that agrees with
+//
+// its master's;
 //   - with SYNC_FLUSH a slave reports only what it has flushed;
 //   - an epoch without records is stored too (see epochCache), and a restarted master continues its epoch (see
 //     Node.handshakeResponse);
@@ -273,7 +275,8 @@ func (n *Node) Epochs() []Epoch {
 	return n.epochs.list(n.st.MaxPhysical())
 }
 
-// CommonPrefix returns the offset up to which this log equals one with other epochs, as far as that goes, or 0 if they share no epoch.
+// CommonPrefix returns the offset up to which this log equals one with other epochs, as far as that goes, or 0 if they
+// share no epoch.
 func (n *Node) CommonPrefix(epochs []Epoch) int64 {
 	same, _ := findConsistentPoint(n.Epochs(), withEnds(epochs, math.MaxInt64))
 	return same

@@ -65,7 +65,8 @@ func start(t testing.TB, s replicaOptions) *replica {
 	if s.store != nil {
 		s.store(&storeCfg)
 	}
-	st, err := store.Open(storeCfg, store.Options{Log: log, Host: netip.MustParseAddrPort("127.0.0.1:10911"), FirstCleanDelay: time.Millisecond})
+	st, err := store.Open(storeCfg,
+		store.Options{Log: log, Host: netip.MustParseAddrPort("127.0.0.1:10911"), FirstCleanDelay: time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +78,8 @@ func start(t testing.TB, s replicaOptions) *replica {
 	if s.cfg != nil {
 		s.cfg(&cfg)
 	}
-	n, err := New(cfg, st, Options{Log: log, Gate: s.gate, AutoSwitch: s.id != 0, ID: func() int64 { return s.id }, AlterSyncStateSet: s.change})
+	n, err := New(cfg, st,
+		Options{Log: log, Gate: s.gate, AutoSwitch: s.id != 0, ID: func() int64 { return s.id }, AlterSyncStateSet: s.change})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +185,8 @@ func (r *replica) sameAs(master *replica) {
 		b.Release()
 	}
 	for queue := range int32(2) {
-		if got, want := r.bodies(queue), master.bodies(queue); len(got) > len(want) || fmt.Sprint(got) != fmt.Sprint(want[len(want)-len(got):]) || len(got) == 0 {
+		if got, want := r.bodies(queue), master.bodies(queue); len(got) > len(want) ||
+			fmt.Sprint(got) != fmt.Sprint(want[len(want)-len(got):]) || len(got) == 0 {
 			r.t.Fatalf("queue %d has %d messages and the master's %d, or others", queue, len(got), len(want))
 		}
 	}

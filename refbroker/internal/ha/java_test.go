@@ -37,7 +37,8 @@ func startJava(t testing.TB, id int64) *oracle {
 	t.Helper()
 	peer := profilestest.JavaPeer(t)
 	o := &oracle{t: t, dir: storetest.TempDir(t)}
-	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home=" + storetest.TempDir(t), "-Dfile.encoding=UTF-8"}, peer.ModuleFlags()...)
+	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home=" + storetest.TempDir(t), "-Dfile.encoding=UTF-8"},
+		peer.ModuleFlags()...)
 	args = append(args, "-cp", peer.Classpath, "testdata/oracle/HAOracle.java",
 		o.dir, fmt.Sprint(id), fmt.Sprint(testFileSize), "5000", javaHeartbeat)
 	o.cmd = exec.CommandContext(context.Background(), peer.Java, args...)
@@ -172,7 +173,9 @@ func TestJavaAutoSwitch(t *testing.T) {
 	if err := r.BecomeSlave(2, o.addr); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "this slave has Java's log", func() bool { return strings.HasPrefix(o.call("end"), fmt.Sprint(r.st.MaxPhysical(), " ")) })
+	eventually(t, "this slave has Java's log", func() bool {
+		return strings.HasPrefix(o.call("end"), fmt.Sprint(r.st.MaxPhysical(), " "))
+	})
 	o.want("true", "set", "1,2")
 	o.want("200", "put", 200, 600)
 	o.sameAs(r)

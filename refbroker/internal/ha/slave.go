@@ -474,7 +474,8 @@ var ErrLogMismatch = errors.New("the slave has a copy of another log, or the mas
 	"if the master is right, delete the slave's store")
 
 // ErrLogGap means that the master no longer has the part of the log that a slave needs next.
-var ErrLogGap = errors.New("the part between has expired on the master; delete the slave's store, so that it copies the log again")
+var ErrLogGap = errors.New(
+	"the part between has expired on the master; delete the slave's store, so that it copies the log again")
 
 func errSlaveAhead(masters, end int64) error {
 	return fmt.Errorf("the master's log ends at %d, and this broker's at %d: %w", masters, end, ErrLogMismatch)

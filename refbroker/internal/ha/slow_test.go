@@ -40,7 +40,8 @@ func TestDisconnectAnywhere(t *testing.T) {
 				if master.st.MaxPhysical()-slave.st.MaxPhysical() < 2000 { // the connection must have more to carry than it may
 					master.put("more", 30)
 				}
-				return row.head + known + n%130 + 500*(n%2) // the slave keeps only whole records, and reconnects at once only if it has got one
+				// the slave keeps only whole records, and reconnects at once only if it has got one
+				return row.head + known + n%130 + 500*(n%2)
 			})
 			if err := slave.BecomeSlave(1, cut.addr); err != nil {
 				t.Fatal(err)

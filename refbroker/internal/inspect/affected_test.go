@@ -65,7 +65,8 @@ func (g *goStore) run(f func(*store.Store)) {
 	cfg.MaxIndexNum = 1000
 	cfg.MaxMessageSize = 1024
 	cfg.EnabledAppendPropCRC = true
-	s, err := store.Open(cfg, store.Options{Log: slog.New(slog.DiscardHandler), Host: netip.MustParseAddrPort("127.0.0.1:10911"), Replicated: true})
+	s, err := store.Open(cfg,
+		store.Options{Log: slog.New(slog.DiscardHandler), Host: netip.MustParseAddrPort("127.0.0.1:10911"), Replicated: true})
 	must(g.t, err)
 	must(g.t, s.Start())
 	f(s)
@@ -97,7 +98,8 @@ func (g *goStore) flip(at int64) {
 func (g *goStore) expect(damaged, lost MessageRanges) {
 	g.t.Helper()
 	r := verify(g.t, g.Settings)
-	if d := cmp.Diff([]MessageRanges{damaged.sorted(), lost.sorted()}, []MessageRanges{r.Damaged, r.Lost}); d != "" || r.Sound != (len(damaged) == 0) {
+	if d := cmp.Diff([]MessageRanges{damaged.sorted(), lost.sorted()}, []MessageRanges{r.Damaged, r.Lost}); d != "" ||
+		r.Sound != (len(damaged) == 0) {
 		g.t.Fatalf("sound %v, %+v\n-want +got:\n%s", r.Sound, r.Findings, d)
 	}
 	if slices.ContainsFunc(r.Findings, func(f Finding) bool {

@@ -94,7 +94,8 @@ func write(t *testing.T, dir, name, content string) {
 func compacted(t *testing.T, dir string, at byte) {
 	t.Helper()
 	host := netip.MustParseAddrPort("127.0.0.1:10911")
-	record := protocol.AppendMessage(nil, &protocol.Message{Topic: "C", Body: []byte("b"), Properties: "KEYS\x01k\x02", BornHost: host, StoreHost: host})
+	record := protocol.AppendMessage(nil,
+		&protocol.Message{Topic: "C", Body: []byte("b"), Properties: "KEYS\x01k\x02", BornHost: host, StoreHost: host})
 	protocol.PatchMessage(record, 7, 0, 1)
 	unit := make([]byte, 92)
 	unit[7] = at
@@ -120,11 +121,21 @@ var damages = []struct {
 	{"magic", Error, "a recovery may truncate the log here", func(t *testing.T, dir string) { poke(t, dir, log0, 178+4, "X") }},
 	{"position", Error, "it says that it belongs to offset", func(t *testing.T, dir string) { poke(t, dir, log0, 178+35, "X") }},
 	{"queue offset", Error, "no record of that offset", func(t *testing.T, dir string) { poke(t, dir, log0, 178+27, "\x09") }},
-	{"whole file zero", Error, "a recovery may truncate the log here", func(t *testing.T, dir string) { poke(t, dir, log0, 0, strings.Repeat("\x00", 16384)) }},
-	{"stale tail", Warning, "nonzero bytes past the end of the log", func(t *testing.T, dir string) { poke(t, dir, "commitlog/*131072", 16000, "X") }},
-	{"foreign file", Error, "its name is not an offset", func(t *testing.T, dir string) { write(t, dir, "commitlog/notes.txt", "mine") }},
-	{"short file", Error, "it has 100 bytes, but other files here have 16384", func(t *testing.T, dir string) { os.Truncate(filepath.Join(dir, log0), 100) }},
-	{"missing file", Error, "it does not follow 0", func(t *testing.T, dir string) { os.Remove(filepath.Join(dir, "commitlog/00000000000000016384")) }},
+	{"whole file zero", Error, "a recovery may truncate the log here", func(t *testing.T, dir string) {
+		poke(t, dir, log0, 0, strings.Repeat("\x00", 16384))
+	}},
+	{"stale tail", Warning, "nonzero bytes past the end of the log", func(t *testing.T, dir string) {
+		poke(t, dir, "commitlog/*131072", 16000, "X")
+	}},
+	{"foreign file", Error, "its name is not an offset", func(t *testing.T, dir string) {
+		write(t, dir, "commitlog/notes.txt", "mine")
+	}},
+	{"short file", Error, "it has 100 bytes, but other files here have 16384", func(t *testing.T, dir string) {
+		os.Truncate(filepath.Join(dir, log0), 100)
+	}},
+	{"missing file", Error, "it does not follow 0", func(t *testing.T, dir string) {
+		os.Remove(filepath.Join(dir, "commitlog/00000000000000016384"))
+	}},
 	{"bytes of a missing file", Error, "of the log (no file has bytes 16384 to 32768 of the log)", func(t *testing.T, dir string) {
 		os.Remove(filepath.Join(dir, "commitlog/00000000000000016384"))
 	}},
@@ -133,19 +144,31 @@ var damages = []struct {
 		write(t, dir, "timerlog/1000000000000000000", strings.Repeat("\x00", 10))
 		write(t, dir, "consumequeue/T0/0/1000000000000000000", "x")
 	}},
-	{"file beyond all offsets", Error, "its name is not an offset", func(t *testing.T, dir string) { write(t, dir, "timerlog/9223372036854775807", "x") }},
-	{"empty last file", Warning, "a broker deletes it", func(t *testing.T, dir string) { write(t, dir, "commitlog/00000000000000147456", "") }},
+	{"file beyond all offsets", Error, "its name is not an offset", func(t *testing.T, dir string) {
+		write(t, dir, "timerlog/9223372036854775807", "x")
+	}},
+	{"empty last file", Warning, "a broker deletes it", func(t *testing.T, dir string) {
+		write(t, dir, "commitlog/00000000000000147456", "")
+	}},
 	{"unit's place", Error, "its record lies at", func(t *testing.T, dir string) { poke(t, dir, queue00, 47, "\x01") }},
 	{"unit's size", Error, "unit says that its record has", func(t *testing.T, dir string) { poke(t, dir, queue00, 31, "\x01") }},
 	{"unit's tag", Error, "unit has tags code", func(t *testing.T, dir string) { poke(t, dir, queue00, 39, "\x01") }},
-	{"unit of nothing", Error, "have no unit", func(t *testing.T, dir string) { poke(t, dir, queue00, 20, strings.Repeat("\x00", 20)) }},
-	{"units out of order", Error, "units must follow the log", func(t *testing.T, dir string) { poke(t, dir, queue00, 20, strings.Repeat("\x00", 8)) }},
+	{"unit of nothing", Error, "have no unit", func(t *testing.T, dir string) {
+		poke(t, dir, queue00, 20, strings.Repeat("\x00", 20))
+	}},
+	{"units out of order", Error, "units must follow the log", func(t *testing.T, dir string) {
+		poke(t, dir, queue00, 20, strings.Repeat("\x00", 8))
+	}},
 	{"unit past the log", Error, "which ends at", func(t *testing.T, dir string) { poke(t, dir, queue00, 980, "\x00\x00\x01\x00") }},
 	{"unit too many", Error, "where there is no record of that offset of queue 0 of T1", func(t *testing.T, dir string) {
 		poke(t, dir, "consumequeue/T1/0/*", 40*20, "\x00\x00\x00\x00\x00\x02\x05\xa0\x00\x00\x00\x10")
 	}},
-	{"queue removed", Note, "which has no consume queue", func(t *testing.T, dir string) { os.RemoveAll(filepath.Join(dir, "consumequeue/T0")) }},
-	{"one queue of a topic removed", Error, "though other queues of T0 are older", func(t *testing.T, dir string) { os.RemoveAll(filepath.Join(dir, "consumequeue/T0/1")) }},
+	{"queue removed", Note, "which has no consume queue", func(t *testing.T, dir string) {
+		os.RemoveAll(filepath.Join(dir, "consumequeue/T0"))
+	}},
+	{"one queue of a topic removed", Error, "though other queues of T0 are older", func(t *testing.T, dir string) {
+		os.RemoveAll(filepath.Join(dir, "consumequeue/T0/1"))
+	}},
 	{"first file of a queue removed", Error, "before the queue's first unit", func(t *testing.T, dir string) {
 		os.Rename(filepath.Join(dir, queue00), filepath.Join(dir, "moved"))
 		file, _ := os.ReadFile(filepath.Join(dir, "moved"))
@@ -163,11 +186,13 @@ var damages = []struct {
 		compacted(t, dir, 0)
 		write(t, dir, "compaction/compactionCq/C/0/compacting/00000000000000000000", "")
 	}},
-	{"unit of a compacted message", Error, "unit 0 points to no compacted message with queue offset 7", func(t *testing.T, dir string) { compacted(t, dir, 5) }},
-	{"unit of a compacted message beyond all offsets", Error, "unit 0 points to no compacted message", func(t *testing.T, dir string) {
-		compacted(t, dir, 0)
-		poke(t, dir, "compaction/compactionCq/C/0/*", 0, "\x7f"+strings.Repeat("\xff", 7))
-	}},
+	{"unit of a compacted message", Error, "unit 0 points to no compacted message with queue offset 7",
+		func(t *testing.T, dir string) { compacted(t, dir, 5) }},
+	{"unit of a compacted message beyond all offsets", Error, "unit 0 points to no compacted message",
+		func(t *testing.T, dir string) {
+			compacted(t, dir, 0)
+			poke(t, dir, "compaction/compactionCq/C/0/*", 0, "\x7f"+strings.Repeat("\xff", 7))
+		}},
 	{"compacted messages without units", Error, "its units cannot be read", func(t *testing.T, dir string) {
 		compacted(t, dir, 0)
 		os.RemoveAll(filepath.Join(dir, "compaction/compactionCq"))
@@ -182,16 +207,26 @@ var damages = []struct {
 	{"two kinds", Error, "which no broker can open", func(t *testing.T, dir string) {
 		write(t, dir, "batchconsumequeue/T0/0/00000000000000000000", strings.Repeat("\x00", 46))
 	}},
-	{"index size", Error, "pass the broker's config file with -c", func(t *testing.T, dir string) { poke(t, dir, "index/*", 20440, "X") }},
+	{"index size", Error, "pass the broker's config file with -c", func(t *testing.T, dir string) {
+		poke(t, dir, "index/*", 20440, "X")
+	}},
 	{"index empty", Warning, "it is empty", func(t *testing.T, dir string) { write(t, dir, "index/99991231235959999", "") }},
 	{"index count", Error, "is invalid", func(t *testing.T, dir string) { poke(t, dir, "index/*", 36, "\x7f") }},
-	{"index chain", Error, "its predecessor in the slot is", func(t *testing.T, dir string) { poke(t, dir, "index/*", 440+20*500+16, "\x00\x00\x00\x01") }},
+	{"index chain", Error, "its predecessor in the slot is", func(t *testing.T, dir string) {
+		poke(t, dir, "index/*", 440+20*500+16, "\x00\x00\x00\x01")
+	}},
 	{"index slot", Error, "its newest is", func(t *testing.T, dir string) { poke(t, dir, "index/*", 40, "\x00\x00\x00\x01") }},
-	{"index place", Error, "where no record starts", func(t *testing.T, dir string) { poke(t, dir, "index/*", 440+20*9+11, "\x01") }},
-	{"index key", Error, "whose record has no such key", func(t *testing.T, dir string) { poke(t, dir, "index/*", 440+20*9+1, "X") }},
+	{"index place", Error, "where no record starts", func(t *testing.T, dir string) {
+		poke(t, dir, "index/*", 440+20*9+11, "\x01")
+	}},
+	{"index key", Error, "whose record has no such key", func(t *testing.T, dir string) {
+		poke(t, dir, "index/*", 440+20*9+1, "X")
+	}},
 	{"index time", Error, "its record was stored", func(t *testing.T, dir string) { poke(t, dir, "index/*", 440+20*9+14, "X") }},
 	{"no index", "", "", func(t *testing.T, dir string) { os.RemoveAll(filepath.Join(dir, "index")) }},
-	{"checkpoint ahead", Error, "the records after it are lost", func(t *testing.T, dir string) { poke(t, dir, "checkpoint", 0, "\x00\x00\x7f\x00") }},
+	{"checkpoint ahead", Error, "the records after it are lost", func(t *testing.T, dir string) {
+		poke(t, dir, "checkpoint", 0, "\x00\x00\x7f\x00")
+	}},
 	{"checkpoint short", Warning, "want 4096", func(t *testing.T, dir string) { os.Truncate(filepath.Join(dir, "checkpoint"), 8) }},
 	{"unreadable JSON", Error, "nor its .bak", func(t *testing.T, dir string) { write(t, dir, "config/topics.json", "{") }},
 	{"JSON with .bak", Warning, "brokers use topics.json.bak", func(t *testing.T, dir string) {
@@ -203,7 +238,8 @@ var damages = []struct {
 	}},
 	{"wheel", Warning, "want 38707200", func(t *testing.T, dir string) { write(t, dir, "timerwheel", "x") }},
 	{"timer", Error, "timer unit points to bytes", func(t *testing.T, dir string) {
-		write(t, dir, "timerlog/00000000000000000000", "\x00\x00\x00\x34"+strings.Repeat("\xff", 8)+"\x00\x00\x00\x01"+strings.Repeat("\x00", 12)+"\x01"+strings.Repeat("\x00", 40))
+		write(t, dir, "timerlog/00000000000000000000",
+			"\x00\x00\x00\x34"+strings.Repeat("\xff", 8)+"\x00\x00\x00\x01"+strings.Repeat("\x00", 12)+"\x01"+strings.Repeat("\x00", 40))
 	}},
 }
 
@@ -222,7 +258,8 @@ func TestDamageIsFound(t *testing.T) {
 				return
 			}
 			for _, f := range r.Findings {
-				if f.Level == d.level && strings.Contains(f.What, d.says) && !strings.HasPrefix(f.File, "/") && r.Sound == (d.level != Error) {
+				if f.Level == d.level && strings.Contains(f.What, d.says) && !strings.HasPrefix(f.File, "/") &&
+					r.Sound == (d.level != Error) {
 					return
 				}
 			}
@@ -246,7 +283,8 @@ func TestRecordsAfterMissingFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	var b strings.Builder
-	if _, _, err := (&Dump{Queue: -1, From: 20_000, Limit: 1}).Records(f, &b); err != nil || !strings.HasPrefix(b.String(), "32768 +") {
+	if _, _, err := (&Dump{Queue: -1, From: 20_000, Limit: 1}).Records(f, &b); err != nil ||
+		!strings.HasPrefix(b.String(), "32768 +") {
 		t.Errorf("%v, %s", err, &b)
 	}
 	end, why, err := (&Dump{Queue: -1}).Records(f, io.Discard)
@@ -439,7 +477,8 @@ func TestOffsetsOfLightQueues(t *testing.T) {
 		}
 	}
 	expect(true, "Old T0 40")
-	write(t, cfg.StorePathRootDir, "config/lmqConsumerOffset.json", `{"offsetTable":{"T0@G@x":{0:20}},"lmqOffsetTable":{"T0@%LMQ%g@1":51,"%LMQ%a@b@%LMQ%g":5}}`)
+	write(t, cfg.StorePathRootDir, "config/lmqConsumerOffset.json",
+		`{"offsetTable":{"T0@G@x":{0:20}},"lmqOffsetTable":{"T0@%LMQ%g@1":51,"%LMQ%a@b@%LMQ%g":5}}`)
 	expect(false, "Old T0 40")
 	expect(true, "G@x T0 30, %LMQ%g %LMQ%a@b 0, %LMQ%g@1 T0 0")
 	if r := verify(t, cfg); r.Errors != 1 || r.Findings[0].File != "config/lmqConsumerOffset.json" {
@@ -488,9 +527,12 @@ func usage(t *testing.T, cfg Settings) map[string]Usage {
 // TestMoveTo: of a copy the copy's log is read, but a log that lies elsewhere stays there.
 func TestMoveTo(t *testing.T) {
 	t.Parallel()
-	s := Settings{StorePathRootDir: "/a/store", StorePathCommitLog: "/a/store/commitlog, /b/log", ReadOnlyCommitLogStorePaths: "/a/storey"}
+	s := Settings{
+		StorePathRootDir: "/a/store", StorePathCommitLog: "/a/store/commitlog, /b/log", ReadOnlyCommitLogStorePaths: "/a/storey",
+	}
 	s.MoveTo("/copy")
-	if want := (Settings{StorePathRootDir: "/copy", StorePathCommitLog: "/copy/commitlog,/b/log", ReadOnlyCommitLogStorePaths: "/a/storey"}); s != want {
+	if want := (Settings{StorePathRootDir: "/copy", StorePathCommitLog: "/copy/commitlog,/b/log",
+		ReadOnlyCommitLogStorePaths: "/a/storey"}); s != want {
 		t.Errorf("%+v", s)
 	}
 }

@@ -75,7 +75,8 @@ func (v *verifier) checkCheckpoint() error {
 		return nil
 	}
 	if c.damaged {
-		v.addFinding(Warning, v.f.path("checkpoint"), offsetsAt, "its offsets do not match their checksum: refbroker uses those in checkpoint.bak, if it can")
+		v.addFinding(Warning, v.f.path("checkpoint"), offsetsAt,
+			"its offsets do not match their checksum: refbroker uses those in checkpoint.bak, if it can")
 	}
 	if c.Offsets == nil && !v.endsInFiller && v.report.Records > 0 && !v.f.Running && c.Log > v.lastTime {
 		v.addFinding(v.crashLevel(), v.f.path("checkpoint"), 0,

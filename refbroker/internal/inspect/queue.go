@@ -479,7 +479,9 @@ func (v *verifier) finishQueues() error {
 // messages it had, so they must stay.
 func (v *verifier) adviseOnQueues() error {
 	switch {
-	case !slices.ContainsFunc(v.report.Findings, func(f Finding) bool { return f.Level == Error && strings.Contains(f.File, plainQueues) }):
+	case !slices.ContainsFunc(v.report.Findings, func(f Finding) bool {
+		return f.Level == Error && strings.Contains(f.File, plainQueues)
+	}):
 	case v.f.offsets != nil:
 		v.addFinding(Note, v.f.path(plainQueues), -1, "refbroker rebuilds damaged and missing queue files from the commit log")
 	case !v.logIsDamaged() && len(v.report.Damaged)+len(v.report.Lost) == 0:

@@ -192,7 +192,8 @@ func (v *verifier) reportGap(from, to int64, why error) {
 	if p, ok := v.f.log.find(from); ok {
 		path, at = p.path, from-p.base
 	}
-	advice := "start refbroker while the other replicas run: it copies the range from one of them, or else gives up only these messages; " +
+	advice := "start refbroker while the other replicas run: it copies the range from one of them, or else gives up only " +
+		"these messages; " +
 		"Java's broker may truncate the log here"
 	if to > v.durable {
 		advice = "the checkpoint does not show that the range was durable, so a recovery may truncate the log here; " +

@@ -51,7 +51,8 @@ func TestLoadBytes(t *testing.T) {
 			if got != row.want || (err != nil) != row.fails {
 				t.Errorf("loaded %q, %v", got, err)
 			}
-			if row.fails && (!strings.Contains(err.Error(), "topics.json") || !strings.Contains(err.Error(), "remove") || strings.Contains(err.Error(), "\n")) {
+			if row.fails && (!strings.Contains(err.Error(), "topics.json") || !strings.Contains(err.Error(), "remove") ||
+				strings.Contains(err.Error(), "\n")) {
 				t.Errorf("not one sentence that says what to do: %v", err)
 			}
 			aside, _ := os.ReadFile(path + ".broken")

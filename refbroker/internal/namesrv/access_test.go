@@ -49,7 +49,8 @@ func TestCredentialsStaySecret(t *testing.T) {
 	t.Parallel()
 	stranger := start(t, withCredentials)
 	node := stranger.asNode()
-	if resp := stranger.call(protocol.CodeGetNamesrvConfig, ""); resp.Err() != nil || strings.Contains(string(resp.Body), "node-secret") {
+	if resp := stranger.call(protocol.CodeGetNamesrvConfig, ""); resp.Err() != nil ||
+		strings.Contains(string(resp.Body), "node-secret") {
 		t.Errorf("settings: %v %s", resp.Err(), resp.Body)
 	}
 	for _, key := range auth.NodeKeys() {

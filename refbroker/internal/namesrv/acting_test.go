@@ -91,7 +91,8 @@ func TestZones(t *testing.T) {
 		QueueDatas: []protocol.QueueData{{BrokerName: "far"}, {BrokerName: "near"}, {BrokerName: "bereft"}},
 	}
 	filterByZone("east", d)
-	if len(d.BrokerDatas) != 2 || d.BrokerDatas[0].BrokerName != "near" || len(d.QueueDatas) != 2 || d.QueueDatas[0].BrokerName != "near" {
+	if len(d.BrokerDatas) != 2 || d.BrokerDatas[0].BrokerName != "near" || len(d.QueueDatas) != 2 ||
+		d.QueueDatas[0].BrokerName != "near" {
 		t.Errorf("%+v", d)
 	}
 }

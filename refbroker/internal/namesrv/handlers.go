@@ -138,7 +138,12 @@ func (n *NameServer) registerBroker(r *remoting.Request, h *protocol.RegisterBro
 }
 
 func (n *NameServer) unregisterBroker(r *remoting.Request, h *protocol.UnregisterBrokerRequestHeader) *protocol.Command {
-	if !n.queueUnregistration(unregistration{key: brokerKey{h.ClusterName, h.BrokerAddr}, name: h.BrokerName, id: h.BrokerID, from: r.Conn}) {
+	if !n.queueUnregistration(unregistration{
+		key:  brokerKey{h.ClusterName, h.BrokerAddr},
+		name: h.BrokerName,
+		id:   h.BrokerID,
+		from: r.Conn,
+	}) {
 		return fail(protocol.RespSystemError, "")
 	}
 	return success(nil)
@@ -253,7 +258,8 @@ func (n *NameServer) deleteTopic(r *remoting.Request, h *protocol.DeleteTopicFro
 		return success(nil)
 	}
 	if err := n.gate.Check(&r.Command, r.Conn.Remote().Addr()); err != nil {
-		return fail(protocol.RespNoPermission, "the topic still has a route, which its brokers remove when they delete it; otherwise "+err.Error())
+		return fail(protocol.RespNoPermission,
+			"the topic still has a route, which its brokers remove when they delete it; otherwise "+err.Error())
 	}
 	n.table.deleteTopic(h.Topic, h.ClusterName)
 	return success(nil)

@@ -25,7 +25,8 @@ const (
 var (
 	errRouteLimit = fmt.Errorf("the name server has reached its limit of %d MiB for brokers and routes; delete unused topics",
 		maxRouteBytes>>20)
-	errKVLimit  = fmt.Errorf("the name server has reached its limit of %d MiB for key-value pairs; delete unused ones", maxKVBytes>>20)
+	errKVLimit = fmt.Errorf("the name server has reached its limit of %d MiB for key-value pairs; delete unused ones",
+		maxKVBytes>>20)
 	errLongName = fmt.Errorf("the names, addresses and zone of a broker may have at most %d bytes each", maxNameBytes)
 )
 
@@ -100,7 +101,8 @@ func (t *routeTable) measure() int {
 // repeats what the table has. The caller holds mu.
 func (t *routeTable) growth(r *registration) int {
 	n := max(0, filtersSize(r.filters)-filtersSize(t.filters[r.key]))
-	if g := t.groups[r.name]; g == nil || g.BrokerAddrs[r.id] != r.key.addr || t.live[r.key] == nil || !t.clusters[r.key.cluster][r.name] {
+	if g := t.groups[r.name]; g == nil || g.BrokerAddrs[r.id] != r.key.addr || t.live[r.key] == nil ||
+		!t.clusters[r.key.cluster][r.name] {
 		n += 4 * brokerSize
 	}
 	for _, c := range r.topics.TopicConfigTable {

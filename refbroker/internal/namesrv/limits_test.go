@@ -66,7 +66,8 @@ func TestKVAndNameLimits(t *testing.T) {
 	if got := put("large", "small") + put("k", "v"); got != "" {
 		t.Errorf("after shrinking a value: %q", got)
 	}
-	if resp := g.register(broker{cluster: "c", name: strings.Repeat("x", maxNameBytes+1), addr: "a:1"}); resp.Remark != errLongName.Error() {
+	if resp := g.register(broker{cluster: "c", name: strings.Repeat("x", maxNameBytes+1),
+		addr: "a:1"}); resp.Remark != errLongName.Error() {
 		t.Errorf("long broker name: %q", resp.Remark)
 	}
 }

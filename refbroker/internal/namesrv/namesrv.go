@@ -90,7 +90,12 @@ func (n *NameServer) Start() error {
 		return err
 	}
 	n.started = time.Now()
-	n.client = remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: n.log, DialTimeout: notifyTimeout, TLS: n.clientTLS})
+	n.client = remoting.NewClient(remoting.ClientOptions{
+		Network:     cfg.Hooks.Network,
+		Log:         n.log,
+		DialTimeout: notifyTimeout,
+		TLS:         n.clientTLS,
+	})
 	if n.addr, err = n.server.Listen(net.JoinHostPort(cfg.BindAddress, strconv.Itoa(cfg.ListenPort))); err != nil {
 		n.client.Close()
 		return err
@@ -255,7 +260,8 @@ type Config struct {
 	DefaultThreads          int   `conf:"defaultThreadPoolNums"`
 	DefaultQueueCapacity    int   `conf:"defaultThreadPoolQueueCapacity"`
 
-	WithController bool `conf:"enableControllerInNamesrv"` // run a controller in the same process; the command does it, not this package
+	// run a controller in the same process; the command does it, not this package
+	WithController bool `conf:"enableControllerInNamesrv"`
 
 	remoting.TLSSettings
 	Memory budget.Settings
@@ -322,7 +328,12 @@ func newRemoteEnv(cfg Config, log *slog.Logger, clientTLS *tls.Config) *remoteEn
 		network:     cfg.Hooks.Network,
 		domain:      cfg.AddressServerDomain,
 		environment: cfg.AddressServerSubGroup + "-" + cfg.ProductEnvName + "?nofix=1",
-		client:      remoting.NewClient(remoting.ClientOptions{Network: cfg.Hooks.Network, Log: log, Timeout: remoteEnvTimeout, TLS: clientTLS}),
+		client: remoting.NewClient(remoting.ClientOptions{
+			Network: cfg.Hooks.Network,
+			Log:     log,
+			Timeout: remoteEnvTimeout,
+			TLS:     clientTLS,
+		}),
 	}
 }
 

@@ -50,7 +50,9 @@ func start(t *testing.T, change func(*Config)) *rig {
 
 func startConfig(t *testing.T, cfg Config) *rig {
 	t.Helper()
-	g := &rig{t: t, ns: New(cfg, slog.New(slog.DiscardHandler)), client: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute})}
+	g := &rig{
+		t: t, ns: New(cfg, slog.New(slog.DiscardHandler)), client: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute}),
+	}
 	if err := g.ns.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -187,7 +189,8 @@ func TestRouteDialects(t *testing.T) {
 	}
 	for _, fields := range [][]string{{"topic=none"}, {}} {
 		resp := g.call(protocol.CodeGetRouteInfoByTopic, "", fields...)
-		if resp.Status != protocol.RespTopicNotExist || !strings.HasPrefix(resp.Remark, "No topic route info in name server for the topic: n") {
+		if resp.Status != protocol.RespTopicNotExist ||
+			!strings.HasPrefix(resp.Remark, "No topic route info in name server for the topic: n") {
 			t.Errorf("%v: %d %s", fields, resp.Status, resp.Remark)
 		}
 	}
@@ -211,9 +214,11 @@ func TestLists(t *testing.T) {
 	g := start(t, nil)
 	g.mustRegister(brokerA, brokerB, brokerD)
 	group := func(b broker) string {
-		return fmt.Sprintf(`"%s":{"brokerAddrs":{0:"%s"},"brokerName":"%s","cluster":"%s","enableActingMaster":false}`, b.name, b.addr, b.name, b.cluster)
+		return fmt.Sprintf(`"%s":{"brokerAddrs":{0:"%s"},"brokerName":"%s","cluster":"%s","enableActingMaster":false}`,
+			b.name, b.addr, b.name, b.cluster)
 	}
-	g.body(`{"brokerAddrTable":{`+group(brokerA)+","+group(brokerB)+","+group(brokerD)+`},"clusterAddrTable":{"C":["a","b"],"D":["d"]}}`,
+	g.body(`{"brokerAddrTable":{`+group(brokerA)+","+group(brokerB)+","+group(brokerD)+
+		`},"clusterAddrTable":{"C":["a","b"],"D":["d"]}}`,
 		protocol.CodeGetBrokerClusterInfo)
 	g.body(`{"topicList":["S","T","U","V","X","a"]}`, protocol.CodeGetAllTopicListFromNameServer)
 	g.body(`{"topicList":["S","T","U","X","a"]}`, protocol.CodeGetTopicsByCluster, "cluster=C")
@@ -298,9 +303,12 @@ func TestTopicRequests(t *testing.T) {
 		fields      []string
 		topic, want string
 	}{
-		{"register on a broker", protocol.CodeRegisterTopicInNamesrv, `{"queueDatas":[` + queue("a") + `]}`, []string{"topic=N"}, "N", "a:6"},
-		{"one of them is unknown", protocol.CodeRegisterTopicInNamesrv, `{"queueDatas":[` + queue("b") + "," + queue("z") + `]}`, []string{"topic=N"}, "N", "a:6"},
-		{"register on another", protocol.CodeRegisterTopicInNamesrv, `{"queueDatas":[` + queue("b") + `]}`, []string{"topic=N"}, "N", "a:6 b:6"},
+		{"register on a broker", protocol.CodeRegisterTopicInNamesrv, `{"queueDatas":[` + queue("a") + `]}`,
+			[]string{"topic=N"}, "N", "a:6"},
+		{"one of them is unknown", protocol.CodeRegisterTopicInNamesrv,
+			`{"queueDatas":[` + queue("b") + "," + queue("z") + `]}`, []string{"topic=N"}, "N", "a:6"},
+		{"register on another", protocol.CodeRegisterTopicInNamesrv, `{"queueDatas":[` + queue("b") + `]}`,
+			[]string{"topic=N"}, "N", "a:6 b:6"},
 		{"register nothing", protocol.CodeRegisterTopicInNamesrv, ``, []string{"topic=M"}, "M", "code 17"},
 		{"delete in a cluster", protocol.CodeDeleteTopicInNamesrv, ``, []string{"topic=T", "clusterName=C"}, "T", "d:6"},
 		{"delete in no cluster", protocol.CodeDeleteTopicInNamesrv, ``, []string{"topic=T", "clusterName=Z"}, "T", "d:6"},
@@ -331,17 +339,21 @@ func TestRegistrationRules(t *testing.T) {
 		addrs string
 		perms map[string]string
 	}{
-		{"one topic before the first registration", []broker{with(brokerA, func(b *broker) { b.topics = b.topics[:1] })}, 1, "{}", map[string]string{"T": "code 17"}},
+		{"one topic before the first registration", []broker{with(brokerA, func(b *broker) { b.topics = b.topics[:1] })}, 1,
+			"{}", map[string]string{"T": "code 17"}},
 		{"one topic after it", []broker{brokerA, with(brokerA, func(b *broker) {
 			b.topics = []string{"N:6"}
 			b.counter = 2
 		})}, 0,
 			`{0:"10.0.0.1:10911"}`, map[string]string{"N": "a:6", "T": "a:6"}},
 		{"no topic at all", []broker{with(brokerA, func(b *broker) { b.topics = nil })}, 0, `{0:"10.0.0.1:10911"}`, nil},
-		{"a slave's topics do not count", []broker{brokerA, slave}, 0, `{0:"10.0.0.1:10911",1:"10.0.0.9:10911"}`, map[string]string{"W": "code 17"}},
-		{"unless it is the lowest and new", []broker{with(slave, func(b *broker) { b.extra = []string{"enableActingMaster=false"} })}, 0,
+		{"a slave's topics do not count", []broker{brokerA, slave}, 0, `{0:"10.0.0.1:10911",1:"10.0.0.9:10911"}`,
+			map[string]string{"W": "code 17"}},
+		{"unless it is the lowest and new",
+			[]broker{with(slave, func(b *broker) { b.extra = []string{"enableActingMaster=false"} })}, 0,
 			`{1:"10.0.0.9:10911"}`, map[string]string{"W": "a:6"}},
-		{"which may not be written to if it acts", []broker{with(slave, func(b *broker) { b.extra = []string{"enableActingMaster=true"} })}, 0,
+		{"which may not be written to if it acts",
+			[]broker{with(slave, func(b *broker) { b.extra = []string{"enableActingMaster=true"} })}, 0,
 			`{1:"10.0.0.9:10911"}`, map[string]string{"W": "a:4"}},
 		{"a slave becomes master", []broker{brokerA, slave, with(slave, func(b *broker) {
 			b.id = 0
@@ -382,7 +394,8 @@ func TestRegisterConflict(t *testing.T) {
 	t.Parallel()
 	g := start(t, nil)
 	body := func(state int) string {
-		return fmt.Sprintf(`{"topicConfigSerializeWrapper":{"dataVersion":{"counter":1,"stateVersion":%d,"timestamp":1},"topicConfigTable":{}}}`, state)
+		return fmt.Sprintf(
+			`{"topicConfigSerializeWrapper":{"dataVersion":{"counter":1,"stateVersion":%d,"timestamp":1},"topicConfigTable":{}}}`, state)
 	}
 	other := brokerA
 	other.addr = "10.0.0.5:10911"
@@ -493,7 +506,8 @@ func TestRegisterBodies(t *testing.T) {
 	// A static topic that is deleted may come back as an ordinary one.
 	g.call(protocol.CodeDeleteTopicInNamesrv, "", "topic=T")
 	g.mustRegister(brokerA)
-	if resp := g.call(protocol.CodeGetRouteInfoByTopic, "", "topic=T"); resp.Status != 0 || bytes.Contains(resp.Body, []byte("topicQueueMappingByBroker")) {
+	if resp := g.call(protocol.CodeGetRouteInfoByTopic, "", "topic=T"); resp.Status != 0 ||
+		bytes.Contains(resp.Body, []byte("topicQueueMappingByBroker")) {
 		t.Errorf("after its deletion the topic is static still: %d %s", resp.Status, resp.Body)
 	}
 }

@@ -143,15 +143,19 @@ func TestConfig(t *testing.T) {
 	cfg.File, _ = conf.Parse("f", []byte("strange=1"))
 	g := startConfig(t, cfg)
 	lines := string(g.call(protocol.CodeGetNamesrvConfig, "").Body)
-	for _, want := range []string{"strange=1\n", "bindAddress=127.0.0.1\n", "kvConfigPath=" + cfg.KVConfigPath + "\n", "enableTopicList=true\n"} {
+	for _, want := range []string{
+		"strange=1\n", "bindAddress=127.0.0.1\n", "kvConfigPath=" + cfg.KVConfigPath + "\n", "enableTopicList=true\n",
+	} {
 		if !strings.Contains(lines, want) {
 			t.Errorf("lacks %q:\n%s", want, lines)
 		}
 	}
 	for body, code := range map[string]protocol.ResponseCode{
-		"": 0, "enableTopicList=false": 0, "unknown=1": 29, "unknown=1\nenableTopicList=true": 29, "listenPort=1": 29, "scanNotActiveBrokerInterval=x": 29,
-		"kvConfigPath=/x": 16, "enableTopicList=true\nconfigStorePath=/x": 16, "rocketmqHome=/": 16, "configBlackList=": 16,
-		`a=\u12`: 1,
+		"": 0, "enableTopicList=false": 0, "unknown=1": 29, "unknown=1\nenableTopicList=true": 29, "listenPort=1": 29,
+		"scanNotActiveBrokerInterval=x": 29,
+		"kvConfigPath=/x":               16, "enableTopicList=true\nconfigStorePath=/x": 16, "rocketmqHome=/": 16,
+		"configBlackList=": 16,
+		`a=\u12`:           1,
 	} {
 		if resp := g.call(protocol.CodeUpdateNamesrvConfig, body); resp.Status != code {
 			t.Errorf("%q: %d %s, want %d", body, resp.Status, resp.Remark, code)
@@ -169,7 +173,8 @@ func TestConfig(t *testing.T) {
 func TestUnknownCode(t *testing.T) {
 	t.Parallel()
 	g := start(t, nil)
-	if resp := g.call(4711, ""); resp.Status != protocol.RespRequestCodeNotSupported || resp.Remark != " request type 4711 not supported" {
+	if resp := g.call(4711, ""); resp.Status != protocol.RespRequestCodeNotSupported ||
+		resp.Remark != " request type 4711 not supported" {
 		t.Errorf("%d %q", resp.Status, resp.Remark)
 	}
 }

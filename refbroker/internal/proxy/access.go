@@ -83,7 +83,8 @@ func (p *Proxy) fetchACL(ctx context.Context, addr, name string, response *proto
 	if err != nil {
 		return nil, err
 	}
-	resp, err := p.invoke(ctx, addr, protocol.NewRequest(protocol.CodeAuthGetACL, &protocol.ACLRequestHeader{Subject: "User:" + name}))
+	resp, err := p.invoke(ctx, addr,
+		protocol.NewRequest(protocol.CodeAuthGetACL, &protocol.ACLRequestHeader{Subject: "User:" + name}))
 	if err != nil {
 		return nil, err
 	}
@@ -229,7 +230,8 @@ func permissionsOf(request any) []auth.Permission {
 	case *v2.SendMessageRequest:
 		if all := r.GetMessages(); len(all) > 0 { // they have one topic
 			required := []auth.Permission{auth.Publish(all[0].GetTopic().GetName())}
-			return auth.AppendLightQueues(required, all[0].GetUserProperties()[protocol.PropInnerMultiDispatch]) // batches are not dispatched
+			// batches are not dispatched
+			return auth.AppendLightQueues(required, all[0].GetUserProperties()[protocol.PropInnerMultiDispatch])
 		}
 	case *v2.RecallMessageRequest:
 		return []auth.Permission{auth.Publish(r.GetTopic().GetName())}
@@ -348,7 +350,8 @@ func (s *session) canReceiveCheck(check *remoting.Request) bool {
 
 // viewMessage fetches the message at a handle's physical offset.
 func (p *Proxy) viewMessage(ctx context.Context, h *receiptHandle) (*protocol.Message, error) {
-	resp, err := p.invokeForHandle(ctx, h, protocol.CodeViewMessageByID, &protocol.ViewMessageRequestHeader{Offset: h.physicalOffset})
+	resp, err := p.invokeForHandle(ctx, h, protocol.CodeViewMessageByID,
+		&protocol.ViewMessageRequestHeader{Offset: h.physicalOffset})
 	if err != nil {
 		return nil, err
 	}

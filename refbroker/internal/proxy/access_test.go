@@ -33,9 +33,15 @@ func (f *fake) serveUser(name string, entries ...protocol.PolicyEntryInfo) {
 	if !r.SignedWith(protocol.NewSecret("node-secret")) {
 		f.t.Error("the proxy does not sign")
 	}
-	r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.UserInfo{Username: name, Password: name + "-secret", UserType: "Normal", UserStatus: "enable"})})
+	r.Reply(&protocol.Command{
+		Body: protocol.Marshal(&protocol.UserInfo{
+			Username: name, Password: name + "-secret", UserType: "Normal", UserStatus: "enable",
+		}),
+	})
 	f.next(protocol.CodeAuthGetACL, "subject", "User:"+name).Reply(&protocol.Command{
-		Body: protocol.Marshal(&protocol.ACLInfo{Subject: "User:" + name, Policies: []protocol.PolicyInfo{{PolicyType: "Custom", Entries: entries}}}),
+		Body: protocol.Marshal(&protocol.ACLInfo{
+			Subject: "User:" + name, Policies: []protocol.PolicyInfo{{PolicyType: "Custom", Entries: entries}},
+		}),
 	})
 }
 
@@ -56,7 +62,8 @@ func TestAccess(t *testing.T) {
 			if grpcstatus.Code(err) != codes.Unimplemented {
 				t.Errorf("%s: %v, want Unimplemented", method, err)
 			}
-		} else if s := response.GetStatus(); err != nil || s.GetCode() != v2.Code_UNAUTHORIZED || s.GetMessage() != "username cannot be null." {
+		} else if s := response.GetStatus(); err != nil || s.GetCode() != v2.Code_UNAUTHORIZED ||
+			s.GetMessage() != "username cannot be null." {
 			t.Errorf("%s: %v, %v", method, s, err)
 		}
 	}
@@ -84,7 +91,8 @@ func TestAccess(t *testing.T) {
 		}
 		return response.GetStatus()
 	}
-	if s := status(alice, "other"); s.GetCode() != v2.Code_UNAUTHORIZED || s.GetMessage() != "User:alice has no permission to access Topic:other from 127.0.0.1, no matched policies." {
+	if s := status(alice, "other"); s.GetCode() != v2.Code_UNAUTHORIZED ||
+		s.GetMessage() != "User:alice has no permission to access Topic:other from 127.0.0.1, no matched policies." {
 		t.Errorf("a topic of others: %v", s)
 	}
 	if s := status(dial(t, p.Addr(), "c", proxytest.Signed("alice", "guessed")), "T"); s.GetMessage() != "check signature failed." {
@@ -165,7 +173,8 @@ func TestAccessOfRelay(t *testing.T) {
 		t.Helper()
 		client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout, Credentials: credentials})
 		defer client.Close()
-		a, err := client.Invoke(t.Context(), p.RemotingAddr(), &protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: protocol.Fields{{Key: "topic", Value: topic}}})
+		a, err := client.Invoke(t.Context(), p.RemotingAddr(),
+			&protocol.Command{Code: protocol.CodeGetMaxOffset, Fields: protocol.Fields{{Key: "topic", Value: topic}}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -202,7 +211,9 @@ func TestMessagesOfOthers(t *testing.T) {
 	if _, err := p.user(t.Context(), "alice"); err != nil {
 		t.Fatal(err)
 	}
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout, Credentials: &protocol.Credentials{AccessKey: "alice", SecretKey: "alice-secret"}})
+	client := remoting.NewClient(remoting.ClientOptions{
+		Timeout: testTimeout, Credentials: &protocol.Credentials{AccessKey: "alice", SecretKey: "alice-secret"},
+	})
 	t.Cleanup(client.Close)
 	alice := dial(t, p.Addr(), "c", proxytest.Signed("alice", "alice-secret"))
 	const receipt = "0 0 0 0 0 broker-a 0 0 7"
@@ -221,12 +232,15 @@ func TestMessagesOfOthers(t *testing.T) {
 				return a.Remark, nil
 			},
 			"gRPC": func() (string, error) {
-				a, err := alice.ForwardMessageToDeadLetterQueue(t.Context(), &v2.ForwardMessageToDeadLetterQueueRequest{Topic: named("T"), Group: named("g"), ReceiptHandle: receipt})
+				a, err := alice.ForwardMessageToDeadLetterQueue(t.Context(),
+					&v2.ForwardMessageToDeadLetterQueueRequest{Topic: named("T"), Group: named("g"), ReceiptHandle: receipt})
 				return a.GetStatus().GetMessage(), err
 			},
 		} {
 			go func() {
-				f.next(protocol.CodeViewMessageByID, "offset", "7").Reply(&protocol.Command{Body: protocol.AppendMessage(nil, &protocol.Message{Topic: topic})})
+				f.next(protocol.CodeViewMessageByID, "offset", "7").Reply(&protocol.Command{
+					Body: protocol.AppendMessage(nil, &protocol.Message{Topic: topic}),
+				})
 				if topic == "T" {
 					f.next(protocol.CodeConsumerSendMsgBack, "offset", "7").Error(protocol.RespSystemError, "of the broker")
 				}
@@ -250,7 +264,8 @@ func TestMessagesOfOthers(t *testing.T) {
 	if after, asking := route(); err != nil || back.Status != protocol.RespSystemError || (!asking && !after.After(before)) {
 		t.Errorf("a broker that is no master any more: %+v, %v; the old route stays", back, err)
 	}
-	a, err := alice.ChangeInvisibleDuration(t.Context(), &v2.ChangeInvisibleDurationRequest{Topic: named("other"), Group: named("g"), ReceiptHandle: receipt})
+	a, err := alice.ChangeInvisibleDuration(t.Context(),
+		&v2.ChangeInvisibleDurationRequest{Topic: named("other"), Group: named("g"), ReceiptHandle: receipt})
 	if err != nil || a.GetStatus().GetCode() != v2.Code_UNAUTHORIZED {
 		t.Errorf("a message of another topic is postponed: %v, %v", a, err)
 	}

@@ -19,7 +19,9 @@ import (
 var errNoBroker = statusErrorf(v2.Code_INVALID_RECEIPT_HANDLE, "the name servers do not know the broker of the receipt handle")
 
 // invokeForHandle sends a request to the master that holds a popped message.
-func (p *Proxy) invokeForHandle(ctx context.Context, h *receiptHandle, code protocol.RequestCode, header protocol.Header) (*protocol.Command, error) {
+func (p *Proxy) invokeForHandle(
+	ctx context.Context, h *receiptHandle, code protocol.RequestCode, header protocol.Header,
+) (*protocol.Command, error) {
 	return p.invokeMaster(ctx, h.BrokerName, protocol.NewRequest(code, header))
 }
 
@@ -50,7 +52,9 @@ func (p *Proxy) ack(ctx context.Context, h *receiptHandle, topic, group string) 
 
 // changeInvisible makes a message visible again after d. With suspend, its next delivery does not count as another
 // attempt. The returned handle replaces h.
-func (p *Proxy) changeInvisible(ctx context.Context, h *receiptHandle, topic, group string, d time.Duration, suspend bool) (receiptHandle, error) {
+func (p *Proxy) changeInvisible(
+	ctx context.Context, h *receiptHandle, topic, group string, d time.Duration, suspend bool,
+) (receiptHandle, error) {
 	if err := h.checkExpired(); err != nil {
 		return receiptHandle{}, err
 	}
@@ -112,7 +116,9 @@ func (p *Proxy) ackEntry(ctx context.Context, c *caller, r *v2.AckMessageRequest
 	}
 	topic := r.GetTopic().GetName()
 	group := r.GetGroup().GetName()
-	return p.withReceipt(c.id, group, topic, e.GetReceiptHandle(), func(h *receiptHandle) error { return p.ack(ctx, h, topic, group) })
+	return p.withReceipt(c.id, group, topic, e.GetReceiptHandle(), func(h *receiptHandle) error {
+		return p.ack(ctx, h, topic, group)
+	})
 }
 
 // withReceipt runs a client's request about a message. It uses the current handle, because the proxy may have
@@ -138,7 +144,9 @@ func (p *Proxy) withReceipt(client, group, topic, text string, request func(*rec
 }
 
 // ChangeInvisibleDuration changes when a message is delivered again.
-func (p *Proxy) ChangeInvisibleDuration(ctx context.Context, r *v2.ChangeInvisibleDurationRequest) (*v2.ChangeInvisibleDurationResponse, error) {
+func (p *Proxy) ChangeInvisibleDuration(
+	ctx context.Context, r *v2.ChangeInvisibleDurationRequest,
+) (*v2.ChangeInvisibleDurationResponse, error) {
 	h, err := p.changeInvisibleDuration(ctx, r)
 	if err != nil { // clients adopt the handle of every response, and would have none to acknowledge with
 		return &v2.ChangeInvisibleDurationResponse{Status: statusOf(err), ReceiptHandle: r.GetReceiptHandle()}, nil
@@ -149,7 +157,8 @@ func (p *Proxy) ChangeInvisibleDuration(ctx context.Context, r *v2.ChangeInvisib
 func (p *Proxy) changeInvisibleDuration(ctx context.Context, r *v2.ChangeInvisibleDurationRequest) (receiptHandle, error) {
 	c, err := callerOf(ctx)
 	wait := r.GetInvisibleDuration().AsDuration()
-	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup()), checkNoLiteTopic(r.GetLiteTopic()), p.checkInvisible(wait, 0)); err != nil {
+	if err = cmp.Or(err, checkTopicAndGroup(r.GetTopic(), r.GetGroup()), checkNoLiteTopic(r.GetLiteTopic()),
+		p.checkInvisible(wait, 0)); err != nil {
 		return receiptHandle{}, err
 	}
 	topic := r.GetTopic().GetName()

@@ -16,8 +16,8 @@ const (
 	maxAckSpan = 1024
 )
 
-// ackBatch is a BATCH_ACK_MESSAGE for some entries of an AckMessage call. It saves the broker a request for each entry, and lets it
-// write one record for each pop instead of one for each message.
+// ackBatch is a BATCH_ACK_MESSAGE for some entries of an AckMessage call. It saves the broker a request for each entry,
+// and lets it write one record for each pop instead of one for each message.
 type ackBatch struct {
 	protocol.BatchAckBody
 	pops    map[protocol.PopInfo]int // index in Acks, by the handle without its QueueOffset

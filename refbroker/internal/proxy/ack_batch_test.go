@@ -17,7 +17,8 @@ func TestAcksAreBatched(t *testing.T) {
 	at := popNow()
 	handle := func(start, offset int64, reviveQueue int32) string {
 		return (&protocol.PopInfo{
-			StartOffset: start, QueueOffset: offset, PopTime: at, InvisibleTime: 3_600_000, ReviveQueueID: reviveQueue, BrokerName: "broker-a",
+			StartOffset: start, QueueOffset: offset, PopTime: at, InvisibleTime: 3_600_000, ReviveQueueID: reviveQueue,
+			BrokerName: "broker-a",
 		}).String()
 	}
 	ack := func(handles ...string) (wantCodes func(...v2.Code)) {
@@ -50,10 +51,12 @@ func TestAcksAreBatched(t *testing.T) {
 	}
 	pop := func(start int64, bits ...byte) protocol.BatchAck {
 		return protocol.BatchAck{
-			ConsumerGroup: "g", Topic: "T", Retry: "0", StartOffset: start, ReviveQueueID: 3, PopTime: at, InvisibleTime: 3_600_000, BitSet: bits,
+			ConsumerGroup: "g", Topic: "T", Retry: "0", StartOffset: start, ReviveQueueID: 3, PopTime: at,
+			InvisibleTime: 3_600_000, BitSet: bits,
 		}
 	}
-	if d := cmp.Diff(protocol.BatchAckBody{BrokerName: "broker-a", Acks: []protocol.BatchAck{pop(10, 1, 2), pop(50, 2)}}, body); d != "" {
+	if d := cmp.Diff(protocol.BatchAckBody{BrokerName: "broker-a", Acks: []protocol.BatchAck{pop(10, 1, 2), pop(50, 2)}},
+		body); d != "" {
 		t.Errorf("batch (-want +got):\n%s", d)
 	}
 	done(r)

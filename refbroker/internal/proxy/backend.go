@@ -28,7 +28,9 @@ const requestTimeout = 2 * time.Second
 
 // invoke sends a request to a broker and returns the response. A code that is neither success nor in accepted
 // is an error.
-func (p *Proxy) invoke(ctx context.Context, addr string, cmd *protocol.Command, accepted ...protocol.ResponseCode) (*protocol.Command, error) {
+func (p *Proxy) invoke(
+	ctx context.Context, addr string, cmd *protocol.Command, accepted ...protocol.ResponseCode,
+) (*protocol.Command, error) {
 	resp, err := p.client.InvokeWithin(ctx, addr, cmd, p.requestTimeout)
 	return checkResponse(resp, err, accepted...)
 }
@@ -107,7 +109,9 @@ func (p *Proxy) invokeAnyBroker(ctx context.Context, r *route, cmd *protocol.Com
 // invokeBroker sends a read-only request to a broker of a cached route, and returns the response and
 // the address that it used. If the broker does not respond, the route may predate a failover:
 // invokeBroker then refreshes it, and repeats the request if the broker has another address now.
-func (p *Proxy) invokeBroker(ctx context.Context, r *route, name string, cmd *protocol.Command) (resp *protocol.Command, addr string, err error) {
+func (p *Proxy) invokeBroker(
+	ctx context.Context, r *route, name string, cmd *protocol.Command,
+) (resp *protocol.Command, addr string, err error) {
 	addr = r.anyAddr(name)
 	if resp, err = p.invoke(ctx, addr, cmd); !isUnreachable(err) {
 		return resp, addr, err
@@ -159,7 +163,8 @@ func (p *Proxy) fetchGroup(ctx context.Context, group string) (*protocol.Subscri
 	if err != nil {
 		return nil, err
 	}
-	cmd := protocol.NewRequest(protocol.CodeGetSubscriptionGroupConfig, &protocol.GetSubscriptionGroupConfigRequestHeader{Group: group})
+	cmd := protocol.NewRequest(protocol.CodeGetSubscriptionGroupConfig,
+		&protocol.GetSubscriptionGroupConfigRequestHeader{Group: group})
 	return decodeBody[protocol.SubscriptionGroupConfig](p.invokeAnyBroker(ctx, rt, cmd))
 }
 
@@ -181,7 +186,11 @@ func (p *Proxy) group(ctx context.Context, name string) (*protocol.SubscriptionG
 func withMaxRetryDelay(group protocol.SubscriptionGroupConfig, limit int64) *protocol.SubscriptionGroupConfig {
 	policy := &group.GroupRetryPolicy
 	if e := exponentialOf(policy); e != nil {
-		policy.ExponentialRetryPolicy = &protocol.ExponentialRetryPolicy{Initial: min(e.Initial, limit), Max: min(e.Max, limit), Multiplier: e.Multiplier}
+		policy.ExponentialRetryPolicy = &protocol.ExponentialRetryPolicy{
+			Initial:    min(e.Initial, limit),
+			Max:        min(e.Max, limit),
+			Multiplier: e.Multiplier,
+		}
 		return &group
 	}
 	short := new(protocol.CustomizedRetryPolicy)

@@ -33,7 +33,9 @@ type cache[V any] struct {
 const maxNegativeEntries = 1000
 
 // newCache returns a cache. refresh and expire are in seconds.
-func newCache[V any](p *Proxy, what string, fetch func(context.Context, string) (V, error), refresh, expire int64, limit int) cache[V] {
+func newCache[V any](
+	p *Proxy, what string, fetch func(context.Context, string) (V, error), refresh, expire int64, limit int,
+) cache[V] {
 	return cache[V]{
 		what:       what,
 		fetch:      fetch,

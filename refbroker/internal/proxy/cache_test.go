@@ -71,7 +71,9 @@ func TestCache(t *testing.T) {
 // Decoded strings point into their frames, which may be large. The proxy keeps only copies.
 func TestNoFrameIsKept(t *testing.T) {
 	t.Parallel()
-	frame, err := protocol.AppendCommand(nil, &protocol.Command{Fields: protocol.Fields{{Key: "topic", Value: "T"}, {Key: "extraInfo", Value: "0 0 0 0 0 b 0 7"}}}, protocol.MaxFrame)
+	frame, err := protocol.AppendCommand(nil,
+		&protocol.Command{Fields: protocol.Fields{{Key: "topic", Value: "T"}, {Key: "extraInfo", Value: "0 0 0 0 0 b 0 7"}}},
+		protocol.MaxFrame)
 	if err != nil {
 		t.Fatal(err)
 	}

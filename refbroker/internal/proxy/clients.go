@@ -349,7 +349,12 @@ func (c *caller) connection() protocol.Connection {
 func subscriptionOf(e *v2.SubscriptionEntry) protocol.SubscriptionData {
 	var q popRequest
 	_ = q.setFilter(e.GetExpression()) // validated when the client sent it
-	d := protocol.SubscriptionData{Topic: e.GetTopic().GetName(), SubString: q.Expression, ExpressionType: q.ExpressionType, TagsSet: q.tags}
+	d := protocol.SubscriptionData{
+		Topic:          e.GetTopic().GetName(),
+		SubString:      q.Expression,
+		ExpressionType: q.ExpressionType,
+		TagsSet:        q.tags,
+	}
 	d.RecomputeCodes()
 	return d
 }

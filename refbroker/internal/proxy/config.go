@@ -21,8 +21,9 @@ type Config struct {
 	ClusterName      string `conf:"rocketMQClusterName"` // the cluster of the brokers that the proxy serves
 	ProxyClusterName string `conf:"proxyClusterName"`
 	ProxyName        string `conf:"proxyName"`
-	NamesrvAddr      string `conf:"namesrvAddr"`           // host:port, separated by semicolons
-	NamesrvDomain    string `conf:"namesrvDomain"`         // if namesrvAddr is empty: the web server that lists the name servers, host or host:port
+	NamesrvAddr      string `conf:"namesrvAddr"` // host:port, separated by semicolons
+	// if namesrvAddr is empty: the web server that lists the name servers, host or host:port
+	NamesrvDomain    string `conf:"namesrvDomain"`
 	NamesrvPage      string `conf:"namesrvDomainSubgroup"` // the page with the list, such as nsaddr
 	Mode             string `conf:"proxyMode"`             // CLUSTER or LOCAL, in any case
 	BrokerConfigPath string `conf:"brokerConfigPath"`
@@ -35,9 +36,11 @@ type Config struct {
 	UseEndpointPort     bool   `conf:"useEndpointPortFromRequest"`
 	ClientNum           int    `conf:"rocketmqMQClientNum"` // connections to each broker
 
-	RemotingListenPort int    `conf:"remotingListenPort"` // negative: none
-	RemotingAccessAddr string `conf:"remotingAccessAddr"` // host or host:port in the routes for remoting clients; empty: LocalServeAddr
-	LocalServeAddr     string `conf:"localServeAddr"`     // the address of the machine; empty: the one to which a client is connected
+	RemotingListenPort int `conf:"remotingListenPort"` // negative: none
+	// host or host:port in the routes for remoting clients; empty: LocalServeAddr
+	RemotingAccessAddr string `conf:"remotingAccessAddr"`
+	// the address of the machine; empty: the one to which a client is connected
+	LocalServeAddr string `conf:"localServeAddr"`
 
 	TLSMode     string `conf:"tls.server.mode" oneof:"disabled|permissive|enforcing"`
 	TLSTestMode bool   `conf:"tlsTestModeEnable"` // generate a certificate, and ignore the paths
@@ -204,7 +207,8 @@ func (c *Config) Check() error {
 	case len(c.nameServers()) == 0 && c.NamesrvDomain == "":
 		return fmt.Errorf("no name server is configured; give one with -n, namesrvAddr or $NAMESRV_ADDR")
 	case c.ConsumerMinPolling > c.ConsumerMaxPolling:
-		return fmt.Errorf("grpcClientConsumerMinLongPollingTimeoutMillis is %d, more than grpcClientConsumerMaxLongPollingTimeoutMillis, %d",
+		return fmt.Errorf(
+			"grpcClientConsumerMinLongPollingTimeoutMillis is %d, more than grpcClientConsumerMaxLongPollingTimeoutMillis, %d",
 			c.ConsumerMinPolling, c.ConsumerMaxPolling)
 	}
 	for _, positive := range []struct {

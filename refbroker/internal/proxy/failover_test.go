@@ -43,7 +43,9 @@ func respondAll(f *fake, code protocol.ResponseCode) {
 		for {
 			select {
 			case r := <-f.requests:
-				r.Reply(&protocol.Command{Status: code, Header: &protocol.SendMessageResponseHeader{MsgID: "7F00000100002A9F0000000000000000"}})
+				r.Reply(&protocol.Command{
+					Status: code, Header: &protocol.SendMessageResponseHeader{MsgID: "7F00000100002A9F0000000000000000"},
+				})
 			case <-f.t.Context().Done():
 				return
 			}
@@ -94,7 +96,8 @@ func TestRequestsAfterFailover(t *testing.T) {
 	}{
 		{"heartbeat to a dead master", map[int64]string{0: deadAddr}, relayed(protocol.CodeHeartBeat)},
 		{"send to a demoted master", map[int64]string{0: slave.addr}, relayed(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a")},
-		{"pull by a route without a master", map[int64]string{1: emptySlave.addr}, relayed(protocol.CodePullMessage, "bname", "broker-a")},
+		{"pull by a route without a master", map[int64]string{1: emptySlave.addr},
+			relayed(protocol.CodePullMessage, "bname", "broker-a")},
 		{"route without a master", map[int64]string{1: slave.addr}, relayed(protocol.CodeGetRouteInfoByTopic, "topic", "T")},
 		{"gRPC send to a demoted master", map[int64]string{0: slave.addr}, func(t *testing.T, p *Proxy) func() bool {
 			client := dial(t, p.Addr(), "c")

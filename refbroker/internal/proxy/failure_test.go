@@ -32,7 +32,8 @@ func holding(p *Proxy, client, broker string, messages int) {
 	for i := range all {
 		all[i].handle.PopInfo = protocol.PopInfo{PopTime: popNow(), InvisibleTime: 60_000, BrokerName: broker, QueueOffset: int64(i)}
 	}
-	p.clients.hold(&popRequest{PopMessageRequestHeader: protocol.PopMessageRequestHeader{ConsumerGroup: "g", Topic: "T"}, caller: caller{id: client}}, all)
+	p.clients.hold(&popRequest{PopMessageRequestHeader: protocol.PopMessageRequestHeader{ConsumerGroup: "g", Topic: "T"},
+		caller: caller{id: client}}, all)
 }
 
 // noAutoRenew keeps the proxy from renewing by itself.
@@ -129,7 +130,8 @@ func TestFailedChangeInvisibleKeepsHandle(t *testing.T) {
 	responses := make(chan *v2.ChangeInvisibleDurationResponse, 1)
 	go func() {
 		response, _ := c.ChangeInvisibleDuration(context.Background(), &v2.ChangeInvisibleDurationRequest{
-			Topic: &v2.Resource{Name: "T"}, Group: &v2.Resource{Name: "g"}, ReceiptHandle: handle, InvisibleDuration: durationpb.New(time.Minute),
+			Topic: &v2.Resource{Name: "T"}, Group: &v2.Resource{Name: "g"}, ReceiptHandle: handle,
+			InvisibleDuration: durationpb.New(time.Minute),
 		})
 		responses <- response
 	}()
@@ -597,7 +599,8 @@ func TestLimits(t *testing.T) {
 	} {
 		p := &Proxy{config: DefaultConfig()}
 		change(&p.config)
-		if _, err := p.propertiesOf(&caller{}, message("T", "a", nil)); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
+		if _, err := p.propertiesOf(&caller{}, message("T", "a", nil)); (err == nil) != (want == "") ||
+			(err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
@@ -611,10 +614,13 @@ func TestLimits(t *testing.T) {
 	}
 	c := dial(t, addr, "c")
 	far := endpointsOf(strings.Repeat("h", maxRouteRequest) + ":1")
-	if a, err := c.QueryRoute(t.Context(), &v2.QueryRouteRequest{Topic: named("T"), Endpoints: far}); err != nil || a.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
+	if a, err := c.QueryRoute(t.Context(), &v2.QueryRouteRequest{Topic: named("T"), Endpoints: far}); err != nil ||
+		a.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
 		t.Errorf("a question for a route with long endpoints: %v, %v", a, err)
 	}
-	if a, err := c.QueryAssignment(t.Context(), &v2.QueryAssignmentRequest{Topic: named("T"), Group: named("g"), Endpoints: far}); err != nil || a.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
+	if a, err := c.QueryAssignment(t.Context(),
+		&v2.QueryAssignmentRequest{Topic: named("T"), Group: named("g"), Endpoints: far}); err != nil ||
+		a.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
 		t.Errorf("a question for assignments with long endpoints: %v, %v", a, err)
 	}
 }
@@ -628,7 +634,8 @@ func TestLiteConsumer(t *testing.T) {
 		t.Fatal(err)
 	}
 	const lite = 5
-	if err := stream.Send(&v2.TelemetryCommand{Command: &v2.TelemetryCommand_Settings{Settings: consumer(lite, "g", "T", "*")}}); err != nil {
+	if err := stream.Send(
+		&v2.TelemetryCommand{Command: &v2.TelemetryCommand_Settings{Settings: consumer(lite, "g", "T", "*")}}); err != nil {
 		t.Fatal(err)
 	}
 	if response, err := stream.Recv(); grpcstatus.Code(err) != codes.Internal {

@@ -63,7 +63,8 @@ func (f *fake) route(r *remoting.Request) {
 	addr := f.addr
 	for _, name := range []string{"broker-a", "broker-b"} {
 		data.QueueDatas = append(data.QueueDatas, protocol.QueueData{BrokerName: name, ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6})
-		data.BrokerDatas = append(data.BrokerDatas, protocol.BrokerData{Cluster: "DefaultCluster", BrokerName: name, BrokerAddrs: map[int64]string{0: addr}})
+		data.BrokerDatas = append(data.BrokerDatas,
+			protocol.BrokerData{Cluster: "DefaultCluster", BrokerName: name, BrokerAddrs: map[int64]string{0: addr}})
 		if topic, _ := r.Fields.Get("topic"); topic != "wide" { // the one that both have
 			break
 		}
@@ -107,7 +108,9 @@ func (f *fake) popped(r *remoting.Request, at int64, messages ...[]string) *prot
 		for j := 0; j < len(kv); j += 2 {
 			text = protocol.AppendProperty(text, kv[j], kv[j+1])
 		}
-		m := &protocol.Message{Topic: "T", Body: []byte(strconv.Itoa(i)), Properties: string(text), StoreHost: netip.MustParseAddrPort(f.addr)}
+		m := &protocol.Message{
+			Topic: "T", Body: []byte(strconv.Itoa(i)), Properties: string(text), StoreHost: netip.MustParseAddrPort(f.addr),
+		}
 		if n, ok := protocol.Property(m.Properties, "times"); ok {
 			times, _ := strconv.Atoi(n)
 			m.ReconsumeTimes = int32(times)

@@ -106,7 +106,9 @@ func message(topic, body string, change func(*v2.SystemProperties)) *v2.Message 
 	if change != nil {
 		change(system)
 	}
-	return &v2.Message{Topic: named(topic), Body: []byte(body), UserProperties: map[string]string{"colour": "blue"}, SystemProperties: system}
+	return &v2.Message{
+		Topic: named(topic), Body: []byte(body), UserProperties: map[string]string{"colour": "blue"}, SystemProperties: system,
+	}
 }
 
 func send(m ...*v2.Message) *v2.SendMessageRequest { return &v2.SendMessageRequest{Messages: m} }
@@ -134,13 +136,16 @@ func producer(topics ...string) *v2.Settings {
 	for _, topic := range topics {
 		publishing.Topics = append(publishing.Topics, named(topic))
 	}
-	return &v2.Settings{ClientType: &kind, RequestTimeout: durationpb.New(3 * time.Second), PubSub: &v2.Settings_Publishing{Publishing: publishing}}
+	return &v2.Settings{
+		ClientType: &kind, RequestTimeout: durationpb.New(3 * time.Second), PubSub: &v2.Settings_Publishing{Publishing: publishing},
+	}
 }
 
 func consumer(kind v2.ClientType, group, topic, expression string) *v2.Settings {
-	return &v2.Settings{ClientType: &kind, RequestTimeout: durationpb.New(3 * time.Second), PubSub: &v2.Settings_Subscription{Subscription: &v2.Subscription{
-		Group: named(group), Subscriptions: []*v2.SubscriptionEntry{{Topic: named(topic), Expression: tags(expression)}},
-	}}}
+	return &v2.Settings{ClientType: &kind, RequestTimeout: durationpb.New(3 * time.Second),
+		PubSub: &v2.Settings_Subscription{Subscription: &v2.Subscription{
+			Group: named(group), Subscriptions: []*v2.SubscriptionEntry{{Topic: named(topic), Expression: tags(expression)}},
+		}}}
 }
 
 func tags(expression string) *v2.FilterExpression {
@@ -212,6 +217,7 @@ func mustInvokeBody(t testing.TB, addr string, code protocol.RequestCode, body [
 // makeTopic makes a topic with two queues that takes messages of a type.
 func makeTopic(t testing.TB, broker, topic, kind string) {
 	t.Helper()
-	mustInvoke(t, broker, protocol.CodeUpdateAndCreateTopic, "topic", topic, "defaultTopic", "TBW102", "readQueueNums", "2", "writeQueueNums", "2",
+	mustInvoke(t, broker, protocol.CodeUpdateAndCreateTopic, "topic", topic, "defaultTopic", "TBW102", "readQueueNums",
+		"2", "writeQueueNums", "2",
 		"perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false", "attributes", "+message.type="+kind)
 }

@@ -41,7 +41,8 @@ var alike = cmp.Options{
 	protocmp.IgnoreFields(&v2.Status{}, "message"),
 	protocmp.IgnoreFields(&v2.Address{}, "port"),
 	protocmp.IgnoreFields(&v2.SendResultEntry{}, "message_id", "transaction_id", "offset", "recall_handle"),
-	protocmp.IgnoreFields(&v2.SystemProperties{}, "message_id", "store_timestamp", "delivery_timestamp", "receipt_handle", "queue_id", "queue_offset"),
+	protocmp.IgnoreFields(&v2.SystemProperties{}, "message_id", "store_timestamp", "delivery_timestamp", "receipt_handle",
+		"queue_id", "queue_offset"),
 	protocmp.IgnoreFields(&v2.AckMessageResultEntry{}, "message_id", "receipt_handle"),
 	protocmp.IgnoreFields(&v2.ChangeInvisibleDurationResponse{}, "receipt_handle"),
 	protocmp.IgnoreFields(&v2.RecallMessageResponse{}, "message_id"),
@@ -66,7 +67,9 @@ func TestSameAsJava(t *testing.T) {
 	clients := map[string]*twin{}
 	for name, addr := range map[string]string{"java": javaProxy(t, peer, names), "go": startProxy(t, names, nil).Addr()} {
 		clients[name] = &twin{dial(t, addr, name), t.Context(), name}
-		for topic, kind := range map[string]string{"N": typeNormal, "F": typeFIFO, "D": typeDelay, "X": typeTransaction, "M": typeMixed, "W": typeNormal} {
+		for topic, kind := range map[string]string{
+			"N": typeNormal, "F": typeFIFO, "D": typeDelay, "X": typeTransaction, "M": typeMixed, "W": typeNormal,
+		} {
 			makeTopic(t, broker, topic+"-"+name, kind)
 		}
 		clients[name].warmUp(addr)
@@ -133,11 +136,13 @@ func routeRows() (rows []twinRow) {
 	}
 	for _, pair := range [][2]string{{"N", "g"}, {"N", "ordered"}, {"missing", "g"}} {
 		rows = append(rows, twinRow{name: fmt.Sprint("assignment of ", pair), do: func(w *twin) (proto.Message, error) {
-			return w.QueryAssignment(w.ctx, &v2.QueryAssignmentRequest{Topic: named(w.own(pair[0])), Group: named(w.own(pair[1])), Endpoints: endpointsOf("127.0.0.1:1")})
+			return w.QueryAssignment(w.ctx,
+				&v2.QueryAssignmentRequest{Topic: named(w.own(pair[0])), Group: named(w.own(pair[1])), Endpoints: endpointsOf("127.0.0.1:1")})
 		}})
 	}
 	return append(rows, twinRow{name: "assignment of a system group", do: func(w *twin) (proto.Message, error) {
-		return w.QueryAssignment(w.ctx, &v2.QueryAssignmentRequest{Topic: named(w.own("N")), Group: named("CID_RMQ_SYS_x"), Endpoints: endpointsOf("127.0.0.1:1")})
+		return w.QueryAssignment(w.ctx,
+			&v2.QueryAssignmentRequest{Topic: named(w.own("N")), Group: named("CID_RMQ_SYS_x"), Endpoints: endpointsOf("127.0.0.1:1")})
 	}}, twinRow{name: "a caller without id", do: func(w *twin) (proto.Message, error) {
 		nobody := dial(w.t, w.conn.Target(), "")
 		return nobody.QueryRoute(w.ctx, &v2.QueryRouteRequest{Topic: named(w.own("N"))})
@@ -240,7 +245,8 @@ func sendRows() []twinRow {
 		s.OrphanedTransactionRecoveryDuration = durationpb.New(2 * time.Hour)
 	}, nil, 0, "")
 	add("to a topic that is missing", "missing", "x", nil, nil, v2.Code_TOPIC_NOT_FOUND, "Java finds that its type is another")
-	return append(rows, twinRow{name: "send nothing", do: func(w *twin) (proto.Message, error) { return w.SendMessage(w.ctx, send()) }},
+	return append(rows,
+		twinRow{name: "send nothing", do: func(w *twin) (proto.Message, error) { return w.SendMessage(w.ctx, send()) }},
 		twinRow{name: "send to two topics", do: func(w *twin) (proto.Message, error) {
 			return w.SendMessage(w.ctx, send(message(w.own("N"), "x", nil), message(w.own("M"), "x", nil)))
 		}})
@@ -284,7 +290,8 @@ func (w *twin) ack(topic, group string, messages ...*v2.Message) *v2.AckMessageR
 	w.t.Helper()
 	r := &v2.AckMessageRequest{Topic: named(w.own(topic)), Group: named(w.own(group))}
 	for _, m := range messages {
-		r.Entries = append(r.Entries, &v2.AckMessageEntry{MessageId: m.SystemProperties.MessageId, ReceiptHandle: m.SystemProperties.GetReceiptHandle()})
+		r.Entries = append(r.Entries,
+			&v2.AckMessageEntry{MessageId: m.SystemProperties.MessageId, ReceiptHandle: m.SystemProperties.GetReceiptHandle()})
 	}
 	response, err := w.AckMessage(w.ctx, r)
 	if err != nil {
@@ -318,7 +325,9 @@ func receiveRows() []twinRow {
 		started("nothing", func(*v2.ReceiveMessageRequest) {}, 0, ""),
 		started("with a short time", func(r *v2.ReceiveMessageRequest) { r.InvisibleDuration = durationpb.New(time.Second) }, 0, ""),
 		started("for a day", func(r *v2.ReceiveMessageRequest) { r.InvisibleDuration = durationpb.New(24 * time.Hour) }, 0, ""),
-		started("by empty SQL", func(r *v2.ReceiveMessageRequest) { r.FilterExpression = &v2.FilterExpression{Type: v2.FilterType_SQL} }, 0, ""),
+		started("by empty SQL", func(r *v2.ReceiveMessageRequest) {
+			r.FilterExpression = &v2.FilterExpression{Type: v2.FilterType_SQL}
+		}, 0, ""),
 		started("by a bad group", func(r *v2.ReceiveMessageRequest) { r.Group = named("a b") }, 0, ""),
 		started("from a topic that is missing", func(r *v2.ReceiveMessageRequest) { r.MessageQueue.Topic = named("missing") }, 0, ""),
 		got("a plain one", "M", func(s *v2.SystemProperties) {
@@ -348,18 +357,21 @@ func receiptRows() []twinRow {
 		{name: "receive it again", do: func(w *twin) (proto.Message, error) { return w.next("N", "later", "later"), nil }},
 		{name: "postpone for a day", do: func(w *twin) (proto.Message, error) {
 			return w.ChangeInvisibleDuration(w.ctx, &v2.ChangeInvisibleDurationRequest{
-				Topic: named(w.own("N")), Group: named(w.own("later")), ReceiptHandle: "0 0 0 0 0 broker-a 0 0 0", InvisibleDuration: durationpb.New(24 * time.Hour),
+				Topic: named(w.own("N")), Group: named(w.own("later")), ReceiptHandle: "0 0 0 0 0 broker-a 0 0 0",
+				InvisibleDuration: durationpb.New(24 * time.Hour),
 			})
 		}},
 		{name: "postpone what has expired", do: func(w *twin) (proto.Message, error) {
 			return w.ChangeInvisibleDuration(w.ctx, &v2.ChangeInvisibleDurationRequest{
-				Topic: named(w.own("N")), Group: named(w.own("later")), ReceiptHandle: "0 0 0 0 0 broker-a 0 0 0", InvisibleDuration: durationpb.New(time.Second),
+				Topic: named(w.own("N")), Group: named(w.own("later")), ReceiptHandle: "0 0 0 0 0 broker-a 0 0 0",
+				InvisibleDuration: durationpb.New(time.Second),
 			})
 		}},
 		{name: "give up", do: func(w *twin) (proto.Message, error) {
 			m := w.one("N", "dead", nil)
 			return w.ForwardMessageToDeadLetterQueue(w.ctx, &v2.ForwardMessageToDeadLetterQueueRequest{
-				Topic: named(w.own("N")), Group: named(w.own("dead")), MessageId: m.SystemProperties.MessageId, ReceiptHandle: m.SystemProperties.GetReceiptHandle(),
+				Topic: named(w.own("N")), Group: named(w.own("dead")), MessageId: m.SystemProperties.MessageId,
+				ReceiptHandle: m.SystemProperties.GetReceiptHandle(),
 			})
 		}},
 		{name: "give up without a place", do: func(w *twin) (proto.Message, error) {
@@ -380,7 +392,8 @@ func endRows() []twinRow {
 			if err != nil {
 				return nil, err
 			}
-			return w.RecallMessage(w.ctx, &v2.RecallMessageRequest{Topic: named(w.own("D")), RecallHandle: response.GetEntries()[0].GetRecallHandle()})
+			return w.RecallMessage(w.ctx,
+				&v2.RecallMessageRequest{Topic: named(w.own("D")), RecallHandle: response.GetEntries()[0].GetRecallHandle()})
 		}},
 		{name: "take back nonsense", do: func(w *twin) (proto.Message, error) {
 			return w.RecallMessage(w.ctx, &v2.RecallMessageRequest{Topic: named(w.own("D")), RecallHandle: "nonsense"})
@@ -389,7 +402,8 @@ func endRows() []twinRow {
 			return w.RecallMessage(w.ctx, &v2.RecallMessageRequest{Topic: named(w.own("N")), RecallHandle: "nonsense"})
 		}},
 		{name: "commit", do: func(w *twin) (proto.Message, error) {
-			response, err := w.SendMessage(w.ctx, send(message(w.own("X"), "committed", func(s *v2.SystemProperties) { s.MessageType = v2.MessageType_TRANSACTION })))
+			response, err := w.SendMessage(w.ctx,
+				send(message(w.own("X"), "committed", func(s *v2.SystemProperties) { s.MessageType = v2.MessageType_TRANSACTION })))
 			if err != nil {
 				return nil, err
 			}
@@ -414,6 +428,7 @@ func endRows() []twinRow {
 
 func (w *twin) end(topic string, sent *v2.SendResultEntry, how v2.TransactionResolution) (*v2.EndTransactionResponse, error) {
 	return w.EndTransaction(w.ctx, &v2.EndTransactionRequest{
-		Topic: named(w.own(topic)), MessageId: sent.GetMessageId(), TransactionId: sent.GetTransactionId(), Resolution: how, Source: v2.TransactionSource_SOURCE_CLIENT,
+		Topic: named(w.own(topic)), MessageId: sent.GetMessageId(), TransactionId: sent.GetTransactionId(), Resolution: how,
+		Source: v2.TransactionSource_SOURCE_CLIENT,
 	})
 }

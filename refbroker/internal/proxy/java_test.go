@@ -36,11 +36,13 @@ func javaCluster(t *testing.T) (peer *javadist.Distribution, names, broker strin
 	for key, value := range map[string]string{
 		"recallMessageEnable": "true", "enableMixedMessageType": "true",
 		"brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "120000",
-		"timerFlushIntervalMs": "5000", "timerProgressLogIntervalMs": "3600000", "transactionMetricFlushInterval": "300", // it would keep a CPU busy
+		// it would keep a CPU busy
+		"timerFlushIntervalMs": "5000", "timerProgressLogIntervalMs": "3600000", "transactionMetricFlushInterval": "300",
 	} {
 		p.Settings[key] = value
 	}
-	c, err := p.Start(t.Context(), profiles.Options{Dir: t.TempDir(), Data: t.TempDir(), Notice: func(text i18n.Message) { t.Log(text) }})
+	c, err := p.Start(t.Context(),
+		profiles.Options{Dir: t.TempDir(), Data: t.TempDir(), Notice: func(text i18n.Message) { t.Log(text) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,12 +78,15 @@ func tryJavaProxy(t *testing.T, peer *javadist.Distribution, names string) strin
 	t.Helper()
 	ports := freePorts(t, 2)
 	config := filepath.Join(t.TempDir(), "rmq-proxy.json")
-	text := fmt.Sprintf(`{"grpcServerPort": %d, "remotingListenPort": %d, "grpcClientConsumerMinLongPollingTimeoutMillis": %d}`, ports[0], ports[1], shortPoll)
+	text := fmt.Sprintf(`{"grpcServerPort": %d, "remotingListenPort": %d, "grpcClientConsumerMinLongPollingTimeoutMillis": %d}`,
+		ports[0], ports[1], shortPoll)
 	if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Duser.home=" + t.TempDir()}, peer.ModuleFlags()...)
-	args = append(args, "-cp", peer.Classpath, "org.apache.rocketmq.proxy.ProxyStartup", "-n", names, "-pc", config, "-pm", "cluster")
+	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Duser.home=" + t.TempDir()},
+		peer.ModuleFlags()...)
+	args = append(args, "-cp", peer.Classpath, "org.apache.rocketmq.proxy.ProxyStartup", "-n", names, "-pc", config,
+		"-pm", "cluster")
 	cmd := exec.CommandContext(context.Background(), peer.Java, args...)
 	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+t.TempDir())
 	cmd.Stderr = newTestLog(t)

@@ -38,7 +38,9 @@ func TestExtremeNumbers(t *testing.T) {
 		t.Errorf("the largest delivery time becomes %q", b.text)
 	}
 	policy := &protocol.GroupRetryPolicy{
-		Type: "EXPONENTIAL", ExponentialRetryPolicy: &protocol.ExponentialRetryPolicy{Initial: 1 << 40, Max: math.MaxInt64, Multiplier: 1 << 30},
+		Type: "EXPONENTIAL", ExponentialRetryPolicy: &protocol.ExponentialRetryPolicy{
+			Initial: 1 << 40, Max: math.MaxInt64, Multiplier: 1 << 30,
+		},
 	}
 	if got := retryBackoff(policy, 3); got < time.Hour {
 		t.Errorf("the next attempt is after %s", got)

@@ -253,7 +253,8 @@ func (s meteredServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	d.Methods = slices.Clone(d.Methods)
 	d.Streams = slices.Clone(d.Streams)
 	for i, m := range d.Methods {
-		d.Methods[i].Handler = func(srv any, ctx context.Context, receive func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
+		d.Methods[i].Handler = func(srv any, ctx context.Context, receive func(any) error,
+			intercept grpc.UnaryServerInterceptor) (any, error) {
 			call := s.p.beginCall(ctx)
 			defer call.end()
 			response, err := m.Handler(srv, ctx, func(request any) error { return call.receive(receive, request) }, intercept)
@@ -328,7 +329,13 @@ func connOf(ctx context.Context) *meteredConn {
 }
 
 func (p *Proxy) beginCall(ctx context.Context) *meteredCall {
-	c := &meteredCall{ctx: ctx, conn: connOf(ctx), limit: p.maxMessage(), maxCost: p.budget.Limit() / messageShare, overhead: handlerCost}
+	c := &meteredCall{
+		ctx:      ctx,
+		conn:     connOf(ctx),
+		limit:    p.maxMessage(),
+		maxCost:  p.budget.Limit() / messageShare,
+		overhead: handlerCost,
+	}
 	for key, values := range headersOf(ctx) {
 		for _, v := range values {
 			c.overhead += int64(len(key) + len(v) + fieldCost)
@@ -383,7 +390,8 @@ func (c *meteredCall) receive(next func(any) error, m any) error {
 	message := m.(proto.Message)
 	cost := decodedCost(plain, message.ProtoReflect().Descriptor(), c.maxCost)
 	if cost > c.maxCost {
-		return grpcstatus.Errorf(codes.ResourceExhausted, "the request has too many elements: decoded it would take more than %d bytes", c.maxCost)
+		return grpcstatus.Errorf(codes.ResourceExhausted,
+			"the request has too many elements: decoded it would take more than %d bytes", c.maxCost)
 	}
 	if err := c.reserve(cost); err != nil {
 		return err

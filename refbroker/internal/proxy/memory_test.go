@@ -61,7 +61,8 @@ func TestRequestsThatExpandAreRejectedBeforeDecoding(t *testing.T) {
 			"too many elements": send(empty...),
 			"524288":            send(message("T", strings.Repeat("x", smallBudget/messageShare), nil)),
 		} {
-			if _, err := c.SendMessage(t.Context(), request); grpcstatus.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), want) {
+			if _, err := c.SendMessage(t.Context(), request); grpcstatus.Code(err) != codes.ResourceExhausted ||
+				!strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want %q", err, want)
 			}
 		}
@@ -133,7 +134,9 @@ func TestSettingsAreChargedWhileTheirStreamIsOpen(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stream.Send(&v2.TelemetryCommand{Command: &v2.TelemetryCommand_Settings{Settings: producer(strings.Fields(strings.Repeat("T ", 500))...)}})
+	stream.Send(&v2.TelemetryCommand{
+		Command: &v2.TelemetryCommand_Settings{Settings: producer(strings.Fields(strings.Repeat("T ", 500))...)},
+	})
 	if _, err := stream.Recv(); err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,8 @@ func toMessage(m *protocol.Message, topic, handle string) *v2.Message {
 	attempt := protocol.Increment(m.ReconsumeTimes)
 	offset := m.QueueOffset
 	system := &v2.SystemProperties{
-		BodyDigest:      &v2.Digest{Type: v2.DigestType_MD5, Checksum: fmt.Sprintf("%X", md5.Sum(m.Body))}, // detects corruption, not tampering
+		// detects corruption, not tampering
+		BodyDigest:      &v2.Digest{Type: v2.DigestType_MD5, Checksum: fmt.Sprintf("%X", md5.Sum(m.Body))},
 		BodyEncoding:    encoding,
 		MessageType:     messageTypes[typeOf(m.Properties)],
 		BornTimestamp:   timestamppb.New(time.UnixMilli(m.BornTimestamp)),
@@ -111,19 +112,29 @@ func fromProperties(text string, system *v2.SystemProperties) map[string]string 
 // systemProperties are RocketMQ's own properties (MessageConst.STRING_HASH_SET). Applications
 // cannot set or see them.
 var systemProperties = map[string]bool{
-	protocol.PropTraceOn: true, protocol.PropMsgRegion: true, protocol.PropKeys: true, protocol.PropTags: true, protocol.PropWait: true,
+	protocol.PropTraceOn: true, protocol.PropMsgRegion: true, protocol.PropKeys: true, protocol.PropTags: true,
+	protocol.PropWait:  true,
 	protocol.PropDelay: true, protocol.PropRetryTopic: true, protocol.PropRealTopic: true, protocol.PropRealQueueID: true,
-	protocol.PropTransactionPrepared: true, protocol.PropProducerGroup: true, protocol.PropMinOffset: true, protocol.PropMaxOffset: true,
-	"BUYER_ID": true, protocol.PropOriginMessageID: true, "TRANSFER_FLAG": true, "CORRECTION_FLAG": true, "MQ2_FLAG": true,
-	protocol.PropReconsumeTime: true, protocol.PropUniqKey: true, protocol.PropMaxReconsumeTimes: true, protocol.PropConsumeStartTime: true,
-	protocol.PropPopCK: true, protocol.PropPopCKOffset: true, protocol.PropFirstPopTime: true, protocol.PropPreparedQueueOffset: true,
-	protocol.PropDupInfo: true, "EXTEND_UNIQ_INFO": true, protocol.PropInstanceID: true, protocol.PropCorrelationID: true,
+	protocol.PropTransactionPrepared: true, protocol.PropProducerGroup: true, protocol.PropMinOffset: true,
+	protocol.PropMaxOffset: true,
+	"BUYER_ID":             true, protocol.PropOriginMessageID: true, "TRANSFER_FLAG": true, "CORRECTION_FLAG": true,
+	"MQ2_FLAG":                 true,
+	protocol.PropReconsumeTime: true, protocol.PropUniqKey: true, protocol.PropMaxReconsumeTimes: true,
+	protocol.PropConsumeStartTime: true,
+	protocol.PropPopCK:            true, protocol.PropPopCKOffset: true, protocol.PropFirstPopTime: true,
+	protocol.PropPreparedQueueOffset: true,
+	protocol.PropDupInfo:             true, "EXTEND_UNIQ_INFO": true, protocol.PropInstanceID: true,
+	protocol.PropCorrelationID: true,
 	protocol.PropReplyToClient: true, protocol.PropTTL: true, protocol.PropArriveTime: true, protocol.PropPushReplyTime: true,
-	protocol.PropCluster: true, protocol.PropMessageType: true, protocol.PropInnerMultiQueueOff: true, protocol.PropTimerDelayMs: true,
-	protocol.PropTimerDelaySec: true, protocol.PropTimerDeliverMs: true, protocol.PropTimerEnqueueMs: true, protocol.PropTimerDequeueMs: true,
-	protocol.PropTimerRollTimes: true, protocol.PropTimerOutMs: true, protocol.PropTimerDelUniqKey: true, protocol.PropTimerDelayLevel: true,
-	protocol.PropBornHost: true, protocol.PropBornTimestamp: true, protocol.PropDLQOriginTopic: true, protocol.PropDLQOriginMessageID: true,
-	protocol.PropCRC32: true, protocol.PropPriority: true, protocol.PropLiteTopic: true,
+	protocol.PropCluster: true, protocol.PropMessageType: true, protocol.PropInnerMultiQueueOff: true,
+	protocol.PropTimerDelayMs:  true,
+	protocol.PropTimerDelaySec: true, protocol.PropTimerDeliverMs: true, protocol.PropTimerEnqueueMs: true,
+	protocol.PropTimerDequeueMs: true,
+	protocol.PropTimerRollTimes: true, protocol.PropTimerOutMs: true, protocol.PropTimerDelUniqKey: true,
+	protocol.PropTimerDelayLevel: true,
+	protocol.PropBornHost:        true, protocol.PropBornTimestamp: true, protocol.PropDLQOriginTopic: true,
+	protocol.PropDLQOriginMessageID: true,
+	protocol.PropCRC32:              true, protocol.PropPriority: true, protocol.PropLiteTopic: true,
 }
 
 // propertyBuilder builds the properties of a message to be sent.
@@ -275,7 +286,8 @@ func (b *propertyBuilder) addGroup(system *v2.SystemProperties) error {
 		return nil
 	}
 	if protocol.IsBlank(group) || hasControl(group) || (limit > 0 && len(group) >= limit) {
-		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_GROUP, "the message group %q is blank, has a control character, or has %d bytes or more",
+		return statusErrorf(v2.Code_ILLEGAL_MESSAGE_GROUP,
+			"the message group %q is blank, has a control character, or has %d bytes or more",
 			group, limit)
 	}
 	b.set(protocol.PropShardingKey, group)
@@ -335,7 +347,8 @@ func typeOf(properties string) string {
 // checkNoLiteTopic rejects the field lite_topic of a request.
 func checkNoLiteTopic(name string) error {
 	if name != "" {
-		return statusErrorf(v2.Code_NOT_IMPLEMENTED, "the request names the lite topic %q, and lite topics are not supported by refbroker", name)
+		return statusErrorf(v2.Code_NOT_IMPLEMENTED,
+			"the request names the lite topic %q, and lite topics are not supported by refbroker", name)
 	}
 	return nil
 }

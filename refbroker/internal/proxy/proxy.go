@@ -275,7 +275,8 @@ func (p *Proxy) startExporter() (err error) {
 	if p.localBroker != "" {
 		return nil
 	}
-	up := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "rocketmq_proxy_up", Help: "1 while the proxy is running."}, func() float64 { return 1 })
+	up := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "rocketmq_proxy_up", Help: "1 while the proxy is running."},
+		func() float64 { return 1 })
 	p.exporter, err = exporter.Start(&p.config.Metrics, p.config.BindAddress, prometheus.Labels{
 		"otel_scope_name": "broker-meter", "cluster": p.config.ProxyClusterName, "node_type": "proxy", "node_id": p.config.ProxyName,
 		"proxy_mode": strings.ToLower(p.config.Mode),

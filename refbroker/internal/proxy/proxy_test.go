@@ -68,7 +68,8 @@ func TestRenewal(t *testing.T) {
 	c := dial(t, p.Addr(), "c")
 	responses := c.receiveSoon(renewing())
 	at := popNow()
-	f.give(f.next(protocol.CodePopMessage, "invisibleTime", "60000", "order", "false", "initMode", "1", "queueId", "-1"), at, nil, []string{"a", "b"})
+	f.give(f.next(protocol.CodePopMessage, "invisibleTime", "60000", "order", "false", "initMode", "1", "queueId", "-1"),
+		at, nil, []string{"a", "b"})
 	got := <-responses
 	if len(got.messages) != 2 || got.err != nil {
 		t.Fatalf("%+v", got)
@@ -100,7 +101,8 @@ func TestRenewal(t *testing.T) {
 			continue
 		}
 		acks++
-		if info, _ := r.Fields.Get("extraInfo"); info != fmt.Sprintf("0 %d 600000 4 0 broker-a 0 0", at+100) && !strings.Contains(info, fmt.Sprint(at+101)) {
+		if info, _ := r.Fields.Get("extraInfo"); info != fmt.Sprintf("0 %d 600000 4 0 broker-a 0 0", at+100) &&
+			!strings.Contains(info, fmt.Sprint(at+101)) {
 			t.Errorf("acknowledged with %s", info)
 		}
 		done(r)
@@ -133,7 +135,8 @@ func TestMessagesForDepartedConsumer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := f.next(protocol.CodePopMessage, "invisibleTime", "20000", "pollTime", "350") // shortPoll, and 50 ms because brokers respond early
+	// shortPoll, and 50 ms because brokers respond early
+	r := f.next(protocol.CodePopMessage, "invisibleTime", "20000", "pollTime", "350")
 	cancel()
 	stream.Recv()
 	c.Heartbeat(t.Context(), &v2.HeartbeatRequest{}) // after the end of the request, on its connection
@@ -179,7 +182,8 @@ func TestEndWhileWaiting(t *testing.T) {
 	c := dial(t, startProxy(t, f.addr, noAutoRenew).Addr(), "c")
 	responses := c.receiveSoon(renewing())
 	r := f.next(protocol.CodePopMessage)
-	if a, err := c.NotifyClientTermination(t.Context(), &v2.NotifyClientTerminationRequest{}); err != nil || a.GetStatus().GetCode() != v2.Code_OK {
+	if a, err := c.NotifyClientTermination(t.Context(), &v2.NotifyClientTerminationRequest{}); err != nil ||
+		a.GetStatus().GetCode() != v2.Code_OK {
 		t.Errorf("%v, %v", a, err)
 	}
 	f.give(r, popNow(), nil)
@@ -241,9 +245,11 @@ func TestOrphanedTransaction(t *testing.T) {
 	}
 	done(beat)
 	m := &protocol.Message{Topic: "T", Body: []byte("half"), Properties: "PGROUP\x01T\x02UNIQ_KEY\x01tx\x02TRAN_MSG\x01true\x02"}
-	err := beat.Conn.Oneway(&protocol.Command{Code: protocol.CodeCheckTransactionState, Body: protocol.AppendMessage(nil, m), Fields: protocol.Fields{
-		{Key: "tranStateTableOffset", Value: "5"}, {Key: "commitLogOffset", Value: "77"}, {Key: "transactionId", Value: "tx"}, {Key: "bname", Value: "broker-a"},
-	}})
+	err := beat.Conn.Oneway(&protocol.Command{Code: protocol.CodeCheckTransactionState,
+		Body: protocol.AppendMessage(nil, m), Fields: protocol.Fields{
+			{Key: "tranStateTableOffset", Value: "5"}, {Key: "commitLogOffset", Value: "77"}, {Key: "transactionId", Value: "tx"},
+			{Key: "bname", Value: "broker-a"},
+		}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -252,7 +258,8 @@ func TestOrphanedTransaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	orphan := started.GetRecoverOrphanedTransactionCommand()
-	if string(orphan.GetMessage().GetBody()) != "half" || orphan.GetMessage().GetSystemProperties().GetMessageType() != v2.MessageType_TRANSACTION {
+	if string(orphan.GetMessage().GetBody()) != "half" ||
+		orphan.GetMessage().GetSystemProperties().GetMessageType() != v2.MessageType_TRANSACTION {
 		t.Errorf("asked %v", started)
 	}
 	for _, want := range []v2.Code{v2.Code_OK, v2.Code_INTERNAL_SERVER_ERROR} { // it ends once
@@ -264,7 +271,8 @@ func TestOrphanedTransaction(t *testing.T) {
 			t.Errorf("%v, %v, want %s", response, err, want)
 		}
 	}
-	f.next(protocol.CodeEndTransaction, "tranStateTableOffset", "5", "commitLogOffset", "77", "commitOrRollback", "12", "fromTransactionCheck", "true", "producerGroup", "T")
+	f.next(protocol.CodeEndTransaction, "tranStateTableOffset", "5", "commitLogOffset", "77", "commitOrRollback", "12",
+		"fromTransactionCheck", "true", "producerGroup", "T")
 }
 
 // Several messages of one request become one batch, with an outcome for each.
@@ -290,7 +298,8 @@ func TestBatch(t *testing.T) {
 	r.Reply(&protocol.Command{Header: &protocol.SendMessageResponseHeader{MsgID: "x,y", QueueOffset: 7}})
 	response := <-responses
 	entries := response.GetEntries()
-	if len(entries) != 2 || entries[0].Offset != 7 || entries[1].Offset != 8 || !slices.Equal(ids, []string{entries[0].MessageId, entries[1].MessageId}) {
+	if len(entries) != 2 || entries[0].Offset != 7 || entries[1].Offset != 8 ||
+		!slices.Equal(ids, []string{entries[0].MessageId, entries[1].MessageId}) {
 		t.Errorf("%v for %v", response, ids)
 	}
 	for name, change := range map[string]func(*v2.SystemProperties){
@@ -298,7 +307,8 @@ func TestBatch(t *testing.T) {
 		"a priority":          func(s *v2.SystemProperties) { s.Priority = new(int32(1)) },
 		"one compressed body": func(s *v2.SystemProperties) { s.BodyEncoding = v2.Encoding_GZIP },
 	} {
-		if response, err := c.SendMessage(t.Context(), send(message("T", "a", nil), message("T", "b", change))); err != nil || response.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
+		if response, err := c.SendMessage(t.Context(), send(message("T", "a", nil), message("T", "b", change))); err != nil ||
+			response.GetStatus().GetCode() != v2.Code_BAD_REQUEST {
 			t.Errorf("%s in a batch: %v, %v", name, response, err)
 		}
 	}
@@ -344,7 +354,8 @@ func TestSendOutcomes(t *testing.T) {
 	p := startProxy(t, f.addr, nil)
 	c := dial(t, p.Addr(), "c")
 	for code, want := range map[protocol.ResponseCode]v2.Code{
-		protocol.RespFlushDiskTimeout: v2.Code_MASTER_PERSISTENCE_TIMEOUT, protocol.RespFlushSlaveTimeout: v2.Code_SLAVE_PERSISTENCE_TIMEOUT,
+		protocol.RespFlushDiskTimeout:  v2.Code_MASTER_PERSISTENCE_TIMEOUT,
+		protocol.RespFlushSlaveTimeout: v2.Code_SLAVE_PERSISTENCE_TIMEOUT,
 		protocol.RespSlaveNotAvailable: v2.Code_HA_NOT_AVAILABLE, protocol.RespSystemBusy: v2.Code_TOO_MANY_REQUESTS,
 		protocol.RespSystemError: v2.Code_INTERNAL_SERVER_ERROR, protocol.RespRequestCodeNotSupported: v2.Code_NOT_IMPLEMENTED,
 	} {
@@ -394,13 +405,14 @@ func TestTransports(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p := startProxy(t, f.addr, func(c *Config) { c.TLSMode = tc.mode })
-			c := dial(t, p.Addr(), "c", grpc.WithTransportCredentials(tc.creds), grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-				conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
-				if err == nil {
-					_, err = io.WriteString(conn, tc.header)
-				}
-				return conn, err
-			}))
+			c := dial(t, p.Addr(), "c", grpc.WithTransportCredentials(tc.creds),
+				grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+					conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+					if err == nil {
+						_, err = io.WriteString(conn, tc.header)
+					}
+					return conn, err
+				}))
 			responses := make(chan error, 1)
 			go func() {
 				_, err := c.SendMessage(context.Background(), send(message("T", "a", func(s *v2.SystemProperties) { s.BornHost = "" })))
@@ -433,14 +445,17 @@ func TestStandardServices(t *testing.T) {
 		c.Metrics.Port = 0
 	})
 	c := dial(t, p.Addr(), "")
-	if h, err := healthv1.NewHealthClient(c.conn).Check(t.Context(), &healthv1.HealthCheckRequest{}); err != nil || h.Status != healthv1.HealthCheckResponse_SERVING {
+	if h, err := healthv1.NewHealthClient(c.conn).Check(t.Context(), &healthv1.HealthCheckRequest{}); err != nil ||
+		h.Status != healthv1.HealthCheckResponse_SERVING {
 		t.Errorf("health: %v, %v", h, err)
 	}
 	stream, err := reflectionv1.NewServerReflectionClient(c.conn).ServerReflectionInfo(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"apache.rocketmq.v2.MessagingService", "apache.rocketmq.v2.SystemProperties", "grpc.channelz.v1.Channelz"} {
+	for _, name := range []string{
+		"apache.rocketmq.v2.MessagingService", "apache.rocketmq.v2.SystemProperties", "grpc.channelz.v1.Channelz",
+	} {
 		r := &reflectionv1.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: name}
 		if err := stream.Send(&reflectionv1.ServerReflectionRequest{MessageRequest: r}); err != nil {
 			t.Fatal(err)
@@ -480,7 +495,8 @@ func TestNoGoroutineLeak(t *testing.T) {
 		t.Error(err)
 	}
 	c.conn.Close()
-	err := leaktest.Check(before, goleak.IgnoreAnyFunction("rmqbench/refbroker/remoting.(*Server).sweepLoop"), goleak.IgnoreAnyFunction("rmqbench/refbroker/remoting.(*Server).acceptLoop"))
+	err := leaktest.Check(before, goleak.IgnoreAnyFunction("rmqbench/refbroker/remoting.(*Server).sweepLoop"),
+		goleak.IgnoreAnyFunction("rmqbench/refbroker/remoting.(*Server).acceptLoop"))
 	if err != nil {
 		t.Error(err)
 	}
@@ -490,7 +506,8 @@ func TestNoGoroutineLeak(t *testing.T) {
 func TestJumpHash(t *testing.T) {
 	t.Parallel()
 	for key, want := range map[string][]int{
-		"g": {0, 1, 1, 12, 223}, "order-1": {0, 0, 3, 3, 489}, "order-2": {0, 0, 2, 11, 184}, "客户": {0, 0, 3, 3, 671}, "": {0, 0, 0, 0, 0},
+		"g": {0, 1, 1, 12, 223}, "order-1": {0, 0, 3, 3, 489}, "order-2": {0, 0, 2, 11, 184}, "客户": {0, 0, 3, 3, 671}, "": {0,
+			0, 0, 0, 0},
 		"x": {0, 1, 4, 12, 36},
 	} {
 		for i, n := range []int{1, 2, 8, 16, 1000} {
@@ -505,8 +522,10 @@ func TestRoute(t *testing.T) {
 	t.Parallel()
 	data := &protocol.TopicRouteData{
 		QueueDatas: []protocol.QueueData{
-			{BrokerName: "b", ReadQueueNums: 2, WriteQueueNums: 1, Perm: 6}, {BrokerName: "a", ReadQueueNums: 1, WriteQueueNums: 3, Perm: 6},
-			{BrokerName: "dead", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6}, {BrokerName: "read", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 4},
+			{BrokerName: "b", ReadQueueNums: 2, WriteQueueNums: 1, Perm: 6}, {BrokerName: "a", ReadQueueNums: 1,
+				WriteQueueNums: 3, Perm: 6},
+			{BrokerName: "dead", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6}, {BrokerName: "read", ReadQueueNums: 1,
+				WriteQueueNums: 1, Perm: 4},
 		},
 		BrokerDatas: []protocol.BrokerData{
 			{BrokerName: "a", BrokerAddrs: map[int64]string{0: "a0", 1: "a1"}}, {BrokerName: "b", BrokerAddrs: map[int64]string{1: "b1"}},
@@ -516,7 +535,8 @@ func TestRoute(t *testing.T) {
 	ordered, static := *data, *data
 	ordered.OrderTopicConf = "a:1;nonsense;none:4"
 	static.TopicQueueMappingByBroker = map[string]protocol.TopicQueueMappingInfo{
-		"a": {Epoch: 1, CurrIDMap: map[int32]int32{0: 0, 1: 1, 2: 2}}, "read": {Epoch: 2, CurrIDMap: map[int32]int32{1: 0}}, "dead": {CurrIDMap: map[int32]int32{3: 0}},
+		"a": {Epoch: 1, CurrIDMap: map[int32]int32{0: 0, 1: 1, 2: 2}}, "read": {Epoch: 2, CurrIDMap: map[int32]int32{1: 0}},
+		"dead": {CurrIDMap: map[int32]int32{3: 0}},
 	}
 	for _, tc := range []struct {
 		name            string
@@ -541,16 +561,22 @@ func TestRoute(t *testing.T) {
 
 func TestRetryBackoff(t *testing.T) {
 	t.Parallel()
-	doubling := protocol.GroupRetryPolicy{Type: "EXPONENTIAL", ExponentialRetryPolicy: &protocol.ExponentialRetryPolicy{Initial: 1000, Max: 5000, Multiplier: 2}}
-	own := protocol.GroupRetryPolicy{Type: "CUSTOMIZED", CustomizedRetryPolicy: &protocol.CustomizedRetryPolicy{Next: []int64{1, 2, 3, 4}}}
+	doubling := protocol.GroupRetryPolicy{
+		Type: "EXPONENTIAL", ExponentialRetryPolicy: &protocol.ExponentialRetryPolicy{Initial: 1000, Max: 5000, Multiplier: 2},
+	}
+	own := protocol.GroupRetryPolicy{
+		Type: "CUSTOMIZED", CustomizedRetryPolicy: &protocol.CustomizedRetryPolicy{Next: []int64{1, 2, 3, 4}},
+	}
 	for _, tc := range []struct {
 		policy protocol.GroupRetryPolicy
 		times  int32
 		want   time.Duration
 	}{
-		{protocol.GroupRetryPolicy{}, 0, 10 * time.Second}, {protocol.GroupRetryPolicy{}, 99, 2 * time.Hour}, {protocol.GroupRetryPolicy{}, -1, 10 * time.Second},
+		{protocol.GroupRetryPolicy{}, 0, 10 * time.Second}, {protocol.GroupRetryPolicy{}, 99, 2 * time.Hour},
+		{protocol.GroupRetryPolicy{}, -1, 10 * time.Second},
 		{doubling, 0, time.Second}, {doubling, 2, 4 * time.Second}, {doubling, 1 << 30, 5 * time.Second},
-		{protocol.GroupRetryPolicy{Type: "EXPONENTIAL"}, 1, 10 * time.Second}, {own, 0, 3 * time.Millisecond}, {own, 5, 4 * time.Millisecond},
+		{protocol.GroupRetryPolicy{Type: "EXPONENTIAL"}, 1, 10 * time.Second}, {own, 0, 3 * time.Millisecond}, {own, 5,
+			4 * time.Millisecond},
 	} {
 		if got := retryBackoff(&tc.policy, tc.times); got != tc.want {
 			t.Errorf("%+v after %d times: %s, want %s", tc.policy, tc.times, got, tc.want)
@@ -576,9 +602,11 @@ func TestInvisibleTime(t *testing.T) {
 	t.Parallel()
 	p := &Proxy{config: DefaultConfig()}
 	for d, want := range map[time.Duration]string{
-		10*time.Second - 1: "the invisibleTime is too small", 10 * time.Second: "", 12 * time.Hour: "", 12*time.Hour + 1: "the invisibleTime is too large",
+		10*time.Second - 1: "the invisibleTime is too small", 10 * time.Second: "", 12 * time.Hour: "",
+		12*time.Hour + 1: "the invisibleTime is too large",
 	} {
-		if err := p.checkInvisible(d, 10*time.Second); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
+		if err := p.checkInvisible(d, 10*time.Second); (err == nil) != (want == "") ||
+			(err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v, want %q", d, err, want)
 		}
 	}

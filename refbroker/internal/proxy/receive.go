@@ -66,7 +66,9 @@ func deliver(s v2.MessagingService_ReceiveMessageServer, status *v2.Status, q *p
 			return err
 		}
 	}
-	return s.Send(&v2.ReceiveMessageResponse{Content: &v2.ReceiveMessageResponse_DeliveryTimestamp{DeliveryTimestamp: timestamppb.Now()}})
+	return s.Send(&v2.ReceiveMessageResponse{
+		Content: &v2.ReceiveMessageResponse_DeliveryTimestamp{DeliveryTimestamp: timestamppb.Now()},
+	})
 }
 
 // releaseUndelivered releases messages that did not reach their consumer. all are the same messages, if the

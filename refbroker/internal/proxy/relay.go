@@ -38,9 +38,12 @@ type relayHandler func(s *session, ctx context.Context, r *remoting.Request)
 
 // Requests that name their broker.
 var forwardedCodes = []protocol.RequestCode{
-	protocol.CodePullMessage, protocol.CodeLitePullMessage, protocol.CodePopMessage, protocol.CodeAckMessage, protocol.CodeBatchAckMessage,
-	protocol.CodeChangeMessageInvisibleTime, protocol.CodeConsumerSendMsgBack, protocol.CodeEndTransaction, protocol.CodeRecallMessage,
-	protocol.CodeUpdateConsumerOffset, protocol.CodeQueryConsumerOffset, protocol.CodeSearchOffsetByTimestamp, protocol.CodeGetMaxOffset,
+	protocol.CodePullMessage, protocol.CodeLitePullMessage, protocol.CodePopMessage, protocol.CodeAckMessage,
+	protocol.CodeBatchAckMessage,
+	protocol.CodeChangeMessageInvisibleTime, protocol.CodeConsumerSendMsgBack, protocol.CodeEndTransaction,
+	protocol.CodeRecallMessage,
+	protocol.CodeUpdateConsumerOffset, protocol.CodeQueryConsumerOffset, protocol.CodeSearchOffsetByTimestamp,
+	protocol.CodeGetMaxOffset,
 	protocol.CodeGetMinOffset, protocol.CodeGetEarliestMsgStoreTime, protocol.CodeSendReplyMessage, protocol.CodeSendReplyMessageV2,
 }
 
@@ -52,8 +55,9 @@ var brokerRequestCodes = []protocol.RequestCode{
 }
 
 const (
-	relayWorkers         = 4096        // many, because they mostly wait, and exist only while there is work
-	relayShutdownTimeout = time.Second // how long Close waits for running requests; pulls take longer, and clients repeat them elsewhere
+	relayWorkers = 4096 // many, because they mostly wait, and exist only while there is work
+	// how long Close waits for running requests; pulls take longer, and clients repeat them elsewhere
+	relayShutdownTimeout = time.Second
 	// relayTimeout is how long the proxy waits for a broker's response to a client's request. After 3 s the
 	// client would close its connection, which here is the one to all brokers.
 	relayTimeout = 2500 * time.Millisecond

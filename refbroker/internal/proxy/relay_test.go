@@ -18,7 +18,9 @@ import (
 )
 
 // relayInvoker returns a function that sends requests with the given fields to the relay of a proxy.
-func relayInvoker(t *testing.T, client *remoting.Client, p *Proxy) func(code protocol.RequestCode, kv ...string) *protocol.Command {
+func relayInvoker(
+	t *testing.T, client *remoting.Client, p *Proxy,
+) func(code protocol.RequestCode, kv ...string) *protocol.Command {
 	return func(code protocol.RequestCode, kv ...string) *protocol.Command {
 		t.Helper()
 		cmd := &protocol.Command{Code: code, Version: 449}
@@ -43,7 +45,8 @@ func TestRelay(t *testing.T) {
 	t.Cleanup(client.Close)
 	client.Handle(protocol.CodeGetConsumerRunningInfo, func(r *remoting.Request) { r.Reply(&protocol.Command{Remark: "running"}) })
 	invoke := relayInvoker(t, client, p)
-	for _, code := range []protocol.RequestCode{protocol.CodeHeartBeat, protocol.CodeCheckClientConfig, protocol.CodeGetMaxOffset} { // the client may have got its routes on another connection
+	// the client may have got its routes on another connection
+	for _, code := range []protocol.RequestCode{protocol.CodeHeartBeat, protocol.CodeCheckClientConfig, protocol.CodeGetMaxOffset} {
 		go func() { f.next(code).Reply(&protocol.Command{Remark: "of the broker"}) }()
 		if a := invoke(code); a.Status != protocol.RespSuccess || a.Remark != "of the broker" {
 			t.Fatalf("%s before there was a route: %+v", code.Name(), a)
@@ -55,13 +58,16 @@ func TestRelay(t *testing.T) {
 	if a := invoke(protocol.CodeGetRouteInfoByTopic, "topic", "missing"); a.Status != protocol.RespTopicNotExist {
 		t.Errorf("route of a topic that is missing: %+v", a)
 	}
-	if a := invoke(protocol.CodeGetRouteInfoByTopic, "topic", "T"); !strings.Contains(string(a.Body), `"brokerAddrs":{"0":"`+p.RemotingAddr()+`"}`) {
+	if a := invoke(protocol.CodeGetRouteInfoByTopic, "topic", "T"); !strings.Contains(string(a.Body),
+		`"brokerAddrs":{"0":"`+p.RemotingAddr()+`"}`) {
 		t.Errorf("route %s", a.Body)
 	}
-	if a := invoke(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a", "i", "DELAY\x011\x02"); a.Status != protocol.RespMessageIllegal {
+	if a := invoke(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a", "i",
+		"DELAY\x011\x02"); a.Status != protocol.RespMessageIllegal {
 		t.Errorf("a delayed message to a plain topic: %+v", a)
 	}
-	if a := invoke(protocol.CodeSendBatchMessage, "b", "T", "n", "broker-a", "i", "__SHARDINGKEY\x011\x02"); a.Status != protocol.RespMessageIllegal {
+	if a := invoke(protocol.CodeSendBatchMessage, "b", "T", "n", "broker-a", "i",
+		"__SHARDINGKEY\x011\x02"); a.Status != protocol.RespMessageIllegal {
 		t.Errorf("a FIFO batch to a plain topic: %+v", a)
 	}
 	for _, kv := range [][]string{{"topic", "T"}, {"topic", "T", "bname", "broker-a"}} { // it knows one broker by now
@@ -75,7 +81,8 @@ func TestRelay(t *testing.T) {
 	if a := invoke(protocol.CodeGetMaxOffset, "bname", "missing"); a.Status != protocol.RespSystemError {
 		t.Errorf("for a broker that is missing: %+v", a)
 	}
-	if err := client.Oneway(p.RemotingAddr(), &protocol.Command{Code: protocol.CodeEndTransaction, Fields: protocol.Fields{{Key: "bname", Value: "broker-a"}}}); err != nil {
+	if err := client.Oneway(p.RemotingAddr(),
+		&protocol.Command{Code: protocol.CodeEndTransaction, Fields: protocol.Fields{{Key: "bname", Value: "broker-a"}}}); err != nil {
 		t.Fatal(err)
 	}
 	f.next(protocol.CodeEndTransaction)
@@ -85,11 +92,13 @@ func TestRelay(t *testing.T) {
 		conns <- r.Conn
 		r.Reply(&protocol.Command{Fields: protocol.Fields{{Key: "IS_SUPPORT_HEART_BEAT_V2", Value: "true"}}})
 	}()
-	if a := invoke(protocol.CodeHeartBeat); a.Status != protocol.RespSuccess || len(a.Fields) > 0 { // what one broker has, another may lack
+	// what one broker has, another may lack
+	if a := invoke(protocol.CodeHeartBeat); a.Status != protocol.RespSuccess || len(a.Fields) > 0 {
 		t.Errorf("heartbeat: %+v", a)
 	}
 	known := <-conns
-	if a, err := known.Invoke(t.Context(), &protocol.Command{Code: protocol.CodeGetConsumerRunningInfo}); err != nil || a.Remark != "running" {
+	if a, err := known.Invoke(t.Context(), &protocol.Command{Code: protocol.CodeGetConsumerRunningInfo}); err != nil ||
+		a.Remark != "running" {
 		t.Errorf("the broker asks the client: %+v, %v", a, err)
 	}
 	ended := make(chan struct{})
@@ -115,7 +124,8 @@ func TestRelayAddress(t *testing.T) {
 			c.LocalServeAddr = "192.0.2.1"
 			c.RemotingAccessAddr = access
 		})
-		if a := relayInvoker(t, client, p)(protocol.CodeGetRouteInfoByTopic, "topic", "T"); !strings.Contains(string(a.Body), `{"0":"`+want) {
+		if a := relayInvoker(t, client, p)(protocol.CodeGetRouteInfoByTopic, "topic", "T"); !strings.Contains(string(a.Body),
+			`{"0":"`+want) {
 			t.Errorf("want %s in the route %s", want, a.Body)
 		}
 	}
@@ -131,7 +141,9 @@ func TestConsumerList(t *testing.T) {
 	t.Cleanup(client.Close)
 	invoke := relayInvoker(t, client, p)
 	invoke(protocol.CodeGetRouteInfoByTopic, "topic", "T") // now the client knows both brokers
-	for want, lists := range map[string][][]string{"[here there]": {{"here"}, {"here", "there"}}, "[there]": {nil, {"there"}}, "[]": {nil, nil}} {
+	for want, lists := range map[string][][]string{
+		"[here there]": {{"here"}, {"here", "there"}}, "[there]": {nil, {"there"}}, "[]": {nil, nil},
+	} {
 		go func() {
 			for _, ids := range lists {
 				r := <-f.requests
@@ -182,7 +194,11 @@ func TestRelayedTransaction(t *testing.T) {
 	}
 	invoke(protocol.CodeGetRouteInfoByTopic, "topic", "wide") // now the client knows two brokers
 	served(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a")
-	question := &protocol.Command{Code: protocol.CodeCheckTransactionState, Fields: protocol.Fields{{Key: "transactionId", Value: "id"}, {Key: "bname", Value: "broker-a"}}}
+	question := &protocol.Command{
+		Code: protocol.CodeCheckTransactionState, Fields: protocol.Fields{
+			{Key: "transactionId", Value: "id"}, {Key: "bname", Value: "broker-a"},
+		},
+	}
 	if err := (<-conns).Oneway(question); err != nil {
 		t.Fatal(err)
 	}
@@ -269,7 +285,8 @@ func TestRelayToOldMaster(t *testing.T) {
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	t.Cleanup(client.Close)
 	invoke := relayInvoker(t, client, p)
-	for end := time.Now().Add(testTimeout); invoke(protocol.CodeSendMessageV2, "b", "T", "n", "broker-a").Status != protocol.RespSuccess; {
+	for end := time.Now().Add(testTimeout); invoke(protocol.CodeSendMessageV2, "b", "T", "n",
+		"broker-a").Status != protocol.RespSuccess; {
 		if time.Now().After(end) {
 			t.Fatal("the old master still gets the messages")
 		}
@@ -296,7 +313,9 @@ func TestLongHeartbeat(t *testing.T) {
 	started := 0
 	p := &Proxy{}
 	p.routes = cache[*route]{spawn: func(func()) { started++ }} // the fetch never ends
-	beat := protocol.HeartbeatData{ConsumerDataSet: []protocol.ConsumerData{{SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "A"}, {Topic: "B"}}}}}
+	beat := protocol.HeartbeatData{
+		ConsumerDataSet: []protocol.ConsumerData{{SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "A"}, {Topic: "B"}}}},
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	r := &remoting.Request{Command: protocol.Command{Code: protocol.CodeHeartBeat, Body: protocol.Marshal(&beat)}}
@@ -316,13 +335,17 @@ func TestRelayToSilentBroker(t *testing.T) {
 	p := startProxy(t, f.addr, nil)
 	beats := make(chan error, 100)
 	for range cap(beats) {
-		err := client.Go(p.RemotingAddr(), &protocol.Command{Code: protocol.CodeHeartBeat}, func(_ *protocol.Command, err error) { beats <- err })
+		err := client.Go(p.RemotingAddr(), &protocol.Command{Code: protocol.CodeHeartBeat}, func(_ *protocol.Command, err error) {
+			beats <- err
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
 	answered := make(chan error, 1)
-	err := client.Go(p.RemotingAddr(), &protocol.Command{Code: protocol.CodeGetMaxOffset}, func(_ *protocol.Command, err error) { answered <- err })
+	err := client.Go(p.RemotingAddr(), &protocol.Command{Code: protocol.CodeGetMaxOffset}, func(_ *protocol.Command, err error) {
+		answered <- err
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -357,10 +380,13 @@ func TestRelayToSilentBroker(t *testing.T) {
 		}
 	}
 	impatient := startProxy(t, f.addr, nil, func(p *Proxy) { p.relayTimeout = 50 * time.Millisecond })
-	for _, code := range []protocol.RequestCode{protocol.CodeGetMaxOffset, protocol.CodeLockBatchMQ, protocol.CodeHeartBeat, protocol.CodeGetConsumerListByGroup} {
+	for _, code := range []protocol.RequestCode{
+		protocol.CodeGetMaxOffset, protocol.CodeLockBatchMQ, protocol.CodeHeartBeat, protocol.CodeGetConsumerListByGroup,
+	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		body := protocol.Marshal(&protocol.LockBatchBody{MQSet: []protocol.MessageQueue{{BrokerName: "broker-a"}}})
-		if a, err := client.Invoke(ctx, impatient.RemotingAddr(), &protocol.Command{Code: code, Body: body}); err != nil || a.Status != protocol.RespSystemError {
+		if a, err := client.Invoke(ctx, impatient.RemotingAddr(), &protocol.Command{Code: code, Body: body}); err != nil ||
+			a.Status != protocol.RespSystemError {
 			t.Errorf("%s, without a response: %+v, %v", code.Name(), a, err)
 		}
 		cancel()
@@ -379,7 +405,9 @@ func TestConnections(t *testing.T) {
 	list := func(group string, broker *protocol.Command) protocol.ConsumerConnection {
 		t.Helper()
 		go func() { f.next(protocol.CodeGetConsumerConnectionList, "consumerGroup", group).Reply(broker) }()
-		cmd := &protocol.Command{Code: protocol.CodeGetConsumerConnectionList, Fields: protocol.Fields{{Key: "consumerGroup", Value: group}}}
+		cmd := &protocol.Command{
+			Code: protocol.CodeGetConsumerConnectionList, Fields: protocol.Fields{{Key: "consumerGroup", Value: group}},
+		}
 		response, err := client.Invoke(t.Context(), p.RemotingAddr(), cmd)
 		if err != nil || (response.Status != broker.Status && response.Status != protocol.RespSuccess) {
 			t.Fatalf("%+v, %v", response, err)
@@ -394,7 +422,8 @@ func TestConnections(t *testing.T) {
 	}
 	offline := &protocol.Command{Status: protocol.RespConsumerNotOnline}
 	got := list("g", offline)
-	if len(got.ConnectionSet) != 1 || got.ConnectionSet[0].ClientID != "push-1" || got.ConnectionSet[0].Language != protocol.LanguageJava ||
+	if len(got.ConnectionSet) != 1 || got.ConnectionSet[0].ClientID != "push-1" ||
+		got.ConnectionSet[0].Language != protocol.LanguageJava ||
 		got.ConsumeType != "CONSUME_PASSIVELY" || got.SubscriptionTable["T"].SubString != "a||b" || len(got.SubscriptionTable) != 1 {
 		t.Errorf("one gRPC consumer: %+v", got)
 	}
@@ -450,7 +479,8 @@ func TestRelayReleasesPopOfClosedClient(t *testing.T) {
 	p := startProxy(t, f.addr, func(c *Config) { c.Hooks.Interceptors = interceptors })
 	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout})
 	h := &protocol.PopMessageRequestHeader{ConsumerGroup: "g", Topic: "T", InvisibleTime: 600_000, BrokerName: "broker-a"}
-	if err := client.Go(p.RemotingAddr(), protocol.NewRequest(protocol.CodePopMessage, h), func(*protocol.Command, error) {}); err != nil {
+	if err := client.Go(p.RemotingAddr(), protocol.NewRequest(protocol.CodePopMessage, h),
+		func(*protocol.Command, error) {}); err != nil {
 		t.Fatal(err)
 	}
 	pop := f.next(protocol.CodePopMessage)
@@ -460,5 +490,6 @@ func TestRelayReleasesPopOfClosedClient(t *testing.T) {
 	client.Close()
 	<-s.down.Done()
 	f.give(pop, popNow(), nil)
-	renewed(f.next(protocol.CodeChangeMessageInvisibleTime, "consumerGroup", "g", "invisibleTime", "1000", "suspend", "true"), popNow())
+	renewed(f.next(protocol.CodeChangeMessageInvisibleTime, "consumerGroup", "g", "invisibleTime", "1000", "suspend", "true"),
+		popNow())
 }

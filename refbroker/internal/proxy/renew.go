@@ -49,7 +49,13 @@ func (c *clients) hold(q *popRequest, messages []poppedMessage) []*heldMessage {
 		h := messages[i].handle
 		h.BrokerName = strings.Clone(h.BrokerName) // so that it does not keep its frame in memory
 		key := keyOf(q.ConsumerGroup, q.Topic, &h)
-		all[i] = &heldMessage{heldKey: key, client: m.id, reconsumeTimes: messages[i].ReconsumeTimes, since: time.UnixMilli(h.PopTime), handle: h}
+		all[i] = &heldMessage{
+			heldKey:        key,
+			client:         m.id,
+			reconsumeTimes: messages[i].ReconsumeTimes,
+			since:          time.UnixMilli(h.PopTime),
+			handle:         h,
+		}
 		m.held[key] = all[i]
 	}
 	return all
@@ -143,7 +149,8 @@ func (p *Proxy) renew(one *heldMessage) {
 		one.renewed++
 	} else {
 		one.failed++
-		p.log.Warn("cannot renew the invisible time of a message", "topic", one.topic, "group", one.group, "times", one.failed, "err", err)
+		p.log.Warn("cannot renew the invisible time of a message", "topic", one.topic, "group", one.group, "times",
+			one.failed, "err", err)
 	}
 	if last || (one.failed >= p.config.MaxRenewRetryTimes && err != nil) || isFinal(err) {
 		p.clients.endRenewal(one)

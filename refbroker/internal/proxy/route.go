@@ -85,7 +85,10 @@ func (r *route) logicalQueues(leaders map[int32]string) (queues []queueTarget) {
 }
 
 func compareTargets(a, b queueTarget) int {
-	return protocol.MessageQueue{BrokerName: a.broker, QueueID: a.queue}.Compare(protocol.MessageQueue{BrokerName: b.broker, QueueID: b.queue})
+	return protocol.MessageQueue{BrokerName: a.broker, QueueID: a.queue}.Compare(protocol.MessageQueue{
+		BrokerName: b.broker,
+		QueueID:    b.queue,
+	})
 }
 
 func (r *route) addWritable(broker string, queues int32) {
@@ -180,7 +183,8 @@ func (p *Proxy) fetchRoute(ctx context.Context, topic string) (*route, error) {
 		h.ZoneName = protocol.Some(p.config.Zone)
 		h.ZoneMode = protocol.Some(p.config.ZoneMode)
 	}
-	data, err := decodeBody[protocol.TopicRouteData](p.invokeNameServers(ctx, protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, h)))
+	data, err := decodeBody[protocol.TopicRouteData](p.invokeNameServers(ctx,
+		protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, h)))
 	if err != nil {
 		return nil, err
 	}
@@ -233,7 +237,9 @@ func (p *Proxy) invokeNameServers(ctx context.Context, cmd *protocol.Command) (r
 	return nil, err
 }
 
-func (p *Proxy) invokeNameServer(ctx context.Context, one *nameServer, addr string, cmd *protocol.Command) (resp *protocol.Command, err error) {
+func (p *Proxy) invokeNameServer(
+	ctx context.Context, one *nameServer, addr string, cmd *protocol.Command,
+) (resp *protocol.Command, err error) {
 	ctx, cancel := context.WithTimeout(ctx, p.requestTimeout)
 	defer cancel()
 	if one.conn, err = p.client.Conn(addr); err != nil {
@@ -292,7 +298,11 @@ func (p *Proxy) queues(ctx context.Context, r *v2.QueryRouteRequest) ([]*v2.Mess
 		addrs := rt.broker(q.BrokerName).BrokerAddrs
 		for _, id := range sortedKeys(addrs) {
 			broker := &v2.Broker{Name: q.BrokerName, Id: int32(id), Endpoints: p.endpoints(r.GetEndpoints(), addrs[id])}
-			all = appendQueues(all, q, &v2.MessageQueue{Topic: r.GetTopic(), Broker: broker, AcceptMessageTypes: p.acceptedTypes(accepted)})
+			all = appendQueues(all, q, &v2.MessageQueue{
+				Topic:              r.GetTopic(),
+				Broker:             broker,
+				AcceptMessageTypes: p.acceptedTypes(accepted),
+			})
 		}
 	}
 	return all, nil
@@ -330,7 +340,9 @@ func appendQueues(all []*v2.MessageQueue, q *protocol.QueueData, template *v2.Me
 		counts[permission] = max(1, reads, writes)
 	}
 	id := int32(0)
-	for _, permission := range []v2.Permission{v2.Permission_READ, v2.Permission_WRITE, v2.Permission_READ_WRITE, v2.Permission_NONE} {
+	for _, permission := range []v2.Permission{
+		v2.Permission_READ, v2.Permission_WRITE, v2.Permission_READ_WRITE, v2.Permission_NONE,
+	} {
 		for range counts[permission] {
 			all = append(all, &v2.MessageQueue{
 				Topic:              template.Topic,

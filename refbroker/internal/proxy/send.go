@@ -54,7 +54,8 @@ func (p *Proxy) send(ctx context.Context, messages []*v2.Message) ([]*v2.SendRes
 		p.routes.refreshAsync(o.topic) // another master may be elected at any moment
 		return nil, err
 	}
-	resp, err := p.invoke(ctx, to.addr, o.command(&to), protocol.RespFlushDiskTimeout, protocol.RespFlushSlaveTimeout, protocol.RespSlaveNotAvailable)
+	resp, err := p.invoke(ctx, to.addr, o.command(&to), protocol.RespFlushDiskTimeout, protocol.RespFlushSlaveTimeout,
+		protocol.RespSlaveNotAvailable)
 	if err != nil {
 		p.refreshRoutesOnError(err, o.topic, to.broker)
 		if isUnreachable(err) && ctx.Err() == nil { // otherwise the client's own deadline may have been too short
@@ -135,7 +136,8 @@ func (p *Proxy) checkBody(body []byte) error {
 
 // checkType returns an error if the topic does not accept messages of a type.
 func (p *Proxy) checkType(ctx context.Context, topic, kind string) error {
-	if !p.config.EnableTopicMessageTypeCheck || strings.HasPrefix(topic, protocol.PrefixRetry) || strings.HasPrefix(topic, protocol.PrefixDLQ) {
+	if !p.config.EnableTopicMessageTypeCheck || strings.HasPrefix(topic, protocol.PrefixRetry) ||
+		strings.HasPrefix(topic, protocol.PrefixDLQ) {
 		return nil
 	}
 	accepted, err := p.types.get(ctx, topic)
@@ -209,7 +211,11 @@ func (p *Proxy) sendResults(o *sendRequest, to *queueTarget, resp *protocol.Comm
 	}
 	if o.kind == typeTransaction {
 		if _, at, err := protocol.ParseOffsetMsgID(h.MsgID); err == nil {
-			p.halfMessages.add(halfKey{o.topic, h.TransactionID}, halfMessage{broker: to.broker, queueOffset: h.QueueOffset, logOffset: at})
+			p.halfMessages.add(halfKey{o.topic, h.TransactionID}, halfMessage{
+				broker:      to.broker,
+				queueOffset: h.QueueOffset,
+				logOffset:   at,
+			})
 		}
 	}
 	return entries, nil

@@ -53,7 +53,8 @@ func (p *Proxy) newServer() *grpc.Server {
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: ms(p.config.GrpcClientIdle)}),
 		// Clients of all languages ping, more often than gRPC allows by default.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(p.recoverUnary, p.authorizeUnary), grpc.ChainStreamInterceptor(p.meterStream, p.recoverStream, p.authorizeStream),
+		grpc.ChainUnaryInterceptor(p.recoverUnary, p.authorizeUnary), grpc.ChainStreamInterceptor(p.meterStream,
+			p.recoverStream, p.authorizeStream),
 	)
 	s := meteredServer{server, p}
 	v2.RegisterMessagingServiceServer(s, p)
@@ -64,7 +65,9 @@ func (p *Proxy) newServer() *grpc.Server {
 }
 
 // recoverUnary and recoverStream keep a panic in one request from ending the proxy.
-func (p *Proxy) recoverUnary(ctx context.Context, r any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (response any, err error) {
+func (p *Proxy) recoverUnary(
+	ctx context.Context, r any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+) (response any, err error) {
 	defer p.recoverPanic(info.FullMethod, &err)
 	return handler(ctx, r)
 }

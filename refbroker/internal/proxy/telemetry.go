@@ -62,7 +62,9 @@ func sendQueued(s v2.MessagingService_TelemetryServer, commands chan *v2.Telemet
 }
 
 // receiveTelemetry reads what a client sends until the stream ends.
-func (p *Proxy) receiveTelemetry(s v2.MessagingService_TelemetryServer, c *caller, commands, responses chan *v2.TelemetryCommand) (err error) {
+func (p *Proxy) receiveTelemetry(
+	s v2.MessagingService_TelemetryServer, c *caller, commands, responses chan *v2.TelemetryCommand,
+) (err error) {
 	defer p.recoverPanic("Telemetry", &err)
 	for {
 		received, err := s.Recv()
@@ -105,7 +107,9 @@ func telemetryError(err error) error {
 }
 
 // applySettings stores a client's settings, and returns those that apply.
-func (p *Proxy) applySettings(ctx context.Context, c *caller, settings *v2.Settings, commands chan *v2.TelemetryCommand) (*v2.Settings, error) {
+func (p *Proxy) applySettings(
+	ctx context.Context, c *caller, settings *v2.Settings, commands chan *v2.TelemetryCommand,
+) (*v2.Settings, error) {
 	switch {
 	case settings.GetPublishing() != nil:
 		for _, topic := range settings.GetPublishing().GetTopics() {
@@ -159,7 +163,9 @@ func (p *Proxy) heartbeat(ctx context.Context, r *v2.HeartbeatRequest) error {
 }
 
 // NotifyClientTermination removes a terminating client, and releases its messages to other consumers.
-func (p *Proxy) NotifyClientTermination(ctx context.Context, _ *v2.NotifyClientTerminationRequest) (*v2.NotifyClientTerminationResponse, error) {
+func (p *Proxy) NotifyClientTermination(
+	ctx context.Context, _ *v2.NotifyClientTerminationRequest,
+) (*v2.NotifyClientTerminationResponse, error) {
 	c, err := callerOf(ctx)
 	if err == nil {
 		p.releaseHeld(p.requestTimeout, p.clients.remove(c.id)...)

@@ -26,7 +26,9 @@ func TestRelayedTransactionOfOtherTenant(t *testing.T) {
 	f := startFake(t)
 	p := startGuarded(t, f)
 	f.addProducer(p, "alice")
-	client := remoting.NewClient(remoting.ClientOptions{Timeout: testTimeout, Credentials: &protocol.Credentials{AccessKey: "alice", SecretKey: "alice-secret"}})
+	client := remoting.NewClient(remoting.ClientOptions{
+		Timeout: testTimeout, Credentials: &protocol.Credentials{AccessKey: "alice", SecretKey: "alice-secret"},
+	})
 	t.Cleanup(client.Close)
 	invoke := relayInvoker(t, client, p)
 	for topic, want := range map[string]protocol.ResponseCode{"T": protocol.RespSuccess, "other": protocol.RespNoPermission} {
@@ -54,12 +56,15 @@ func TestRelayedTransactionOfOtherTenant(t *testing.T) {
 		conns <- r.Conn
 		done(r)
 	}()
-	if _, err := client.Invoke(t.Context(), p.RemotingAddr(), &protocol.Command{Code: protocol.CodeHeartBeat, Body: []byte("{}")}); err != nil {
+	if _, err := client.Invoke(t.Context(), p.RemotingAddr(),
+		&protocol.Command{Code: protocol.CodeHeartBeat, Body: []byte("{}")}); err != nil {
 		t.Fatal(err)
 	}
 	upstream := <-conns
 	for topic, want := range map[string]protocol.ResponseCode{"T": protocol.RespSuccess, "other": protocol.RespNoPermission} {
-		check := &protocol.Command{Code: protocol.CodeCheckTransactionState, Body: protocol.AppendMessage(nil, &protocol.Message{Topic: topic})}
+		check := &protocol.Command{
+			Code: protocol.CodeCheckTransactionState, Body: protocol.AppendMessage(nil, &protocol.Message{Topic: topic}),
+		}
 		if got, err := upstream.Invoke(t.Context(), check); err != nil || got.Status != want {
 			t.Errorf("a check of %s: %+v, %v, want code %d", topic, got, err, want)
 		}

@@ -88,7 +88,8 @@ func (p *Proxy) endTransaction(ctx context.Context, r *v2.EndTransactionRequest)
 	topic := r.GetTopic().GetName()
 	h, found := p.halfMessages.take(halfKey{topic, r.GetTransactionId()})
 	if !found {
-		return statusErrorf(v2.Code_INTERNAL_SERVER_ERROR, "the proxy does not know the transaction %s any more; the broker will check it later",
+		return statusErrorf(v2.Code_INTERNAL_SERVER_ERROR,
+			"the proxy does not know the transaction %s any more; the broker will check it later",
 			r.GetTransactionId())
 	}
 	addr, err := p.brokerAddr(ctx, h.broker)
@@ -125,9 +126,16 @@ func (p *Proxy) checkTransaction(r *remoting.Request) {
 		return
 	}
 	id := h.TransactionID
-	p.halfMessages.add(halfKey{m.Topic, id}, halfMessage{broker: h.BrokerName, queueOffset: h.TranStateTableOffset, logOffset: h.CommitLogOffset})
+	p.halfMessages.add(halfKey{m.Topic, id}, halfMessage{
+		broker:      h.BrokerName,
+		queueOffset: h.TranStateTableOffset,
+		logOffset:   h.CommitLogOffset,
+	})
 	command := &v2.TelemetryCommand{Command: &v2.TelemetryCommand_RecoverOrphanedTransactionCommand{
-		RecoverOrphanedTransactionCommand: &v2.RecoverOrphanedTransactionCommand{Message: toMessage(&m, m.Topic, ""), TransactionId: id},
+		RecoverOrphanedTransactionCommand: &v2.RecoverOrphanedTransactionCommand{
+			Message:       toMessage(&m, m.Topic, ""),
+			TransactionId: id,
+		},
 	}}
 	if !p.clients.sendToProducer(m.Topic, command) { // not by group: any producer can name its group after a topic
 		p.log.Warn("transaction check dropped: no producer of the topic is connected", "topic", m.Topic, "transaction", id)

@@ -147,9 +147,10 @@ func newCluster(s *Scenario, log io.Writer) (*cluster, error) {
 		UncleanElection:   t.UncleanElection,
 		TransientPool:     cfg.TransientStorePoolEnable && !cfg.EnableControllerMode,
 		TimerPrecision:    protocol.Millis(cfg.TimerPrecisionMs),
-		FlushInterval:     protocol.Millis(cfg.FlushCommitLogThoroughInterval + cfg.FlushIntervalCommitLog + cfg.CommitIntervalCommitLog),
-		CatchUpTime:       protocol.Millis(cfg.HaHousekeepingInterval) + 5*time.Second, // a slave reconnects within 5 s
-		OffsetInterval:    protocol.Millis(2*cfg.FlushConsumerOffsetInterval + cfg.SlaveSyncInterval),
+		FlushInterval: protocol.Millis(cfg.FlushCommitLogThoroughInterval + cfg.FlushIntervalCommitLog +
+			cfg.CommitIntervalCommitLog),
+		CatchUpTime:    protocol.Millis(cfg.HaHousekeepingInterval) + 5*time.Second, // a slave reconnects within 5 s
+		OffsetInterval: protocol.Millis(2*cfg.FlushConsumerOffsetInterval + cfg.SlaveSyncInterval),
 	}
 	for _, n := range c.servers() {
 		c.history.Config.Nodes = append(c.history.Config.Nodes, n.Node)

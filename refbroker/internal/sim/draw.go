@@ -51,7 +51,8 @@ func Draw(seed uint64) Scenario {
 	}
 	s.Settings = drawSettings(r, s.Topology, timeout)
 	if recommended {
-		maps.Copy(s.Settings, map[string]string{"allAckInSyncStateSet": "true", "minInSyncReplicas": "2", "flushDiskType": "SYNC_FLUSH"})
+		maps.Copy(s.Settings,
+			map[string]string{"allAckInSyncStateSet": "true", "minInSyncReplicas": "2", "flushDiskType": "SYNC_FLUSH"})
 	}
 	s.Faults, s.Duration = drawFaults(newRand(seed, faultStream), s.Topology, timeout)
 	if oneIn(r, 10) {

@@ -28,7 +28,9 @@ func TestSeeds(t *testing.T) {
 
 // Without faults nothing needs an excuse, in any topology.
 func TestNoFaults(t *testing.T) {
-	missing := map[history.Replication]bool{history.Single: true, history.AsyncMaster: true, history.SyncMaster: true, history.Controller: true}
+	missing := map[history.Replication]bool{
+		history.Single: true, history.AsyncMaster: true, history.SyncMaster: true, history.Controller: true,
+	}
 	for seed := uint64(0); len(missing) > 0; seed++ {
 		s := Draw(seed)
 		if !missing[s.Topology.Replication] {

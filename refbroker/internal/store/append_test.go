@@ -109,7 +109,10 @@ func TestRecordKeepsItsFields(t *testing.T) {
 			err := s.Lookup(m.PhysicalOffset, func(record []byte) error {
 				var got protocol.Message
 				_, err := protocol.DecodeMessage(record, &got)
-				equal(t, []any{got.Flag, got.ReconsumeTimes, got.PreparedTransactionOffset, got.BornHost.String(), got.StoreHost.String(), got.StoreTimestamp, got.StoreSize},
+				equal(t, []any{
+					got.Flag, got.ReconsumeTimes, got.PreparedTransactionOffset, got.BornHost.String(), got.StoreHost.String(),
+					got.StoreTimestamp, got.StoreSize,
+				},
 					[]any{int32(-7), int32(3), int64(99), host, want.String(), m.StoreTimestamp, m.StoreSize})
 				return err
 			})

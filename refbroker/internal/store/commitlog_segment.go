@@ -262,7 +262,9 @@ const maxRestoredFiles = 1024
 // files that are missing between the offsets from and to, or between existing files, in the directory that dirOf returns. The
 // result lists the offsets at which missing bytes began; these bytes now read as zeros. If dirs contain no file at all,
 // restoreSequence does nothing, because the directories may be misconfigured.
-func restoreSequence(fsys vfs.FS, size int64, dirs []string, from, to int64, dirOf func(base int64) string) (missing []int64, _ error) {
+func restoreSequence(
+	fsys vfs.FS, size int64, dirs []string, from, to int64, dirOf func(base int64) string,
+) (missing []int64, _ error) {
 	paths := map[int64]string{}
 	for _, dir := range dirs {
 		entries, err := vfs.ListDir(fsys, dir)
@@ -328,7 +330,8 @@ func (f *foundFile) check(fsys vfs.FS, size int64, key string, last bool) (gone 
 
 func (f *foundFile) sizeError(has, size int64, key string) error {
 	return vfs.Repairablef("%s has %d bytes, but %s is %d; set %[3]s to the size that the files were created with, "+
-		"extend the file with truncate -s if it has lost its end, or move it away if it does not belong to this store", f.path, has, key, size)
+		"extend the file with truncate -s if it has lost its end, or move it away if it does not belong to this store",
+		f.path, has, key, size)
 }
 
 func gapError(before, after foundFile, size int64) error {

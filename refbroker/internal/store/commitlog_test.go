@@ -39,7 +39,8 @@ func TestBounds(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again := open(t, cfg, Options{}); again.MaxPhysical() != end || again.LastStoreTime() != m.StoreTimestamp {
-		t.Errorf("after a restart the log ends at %d with a message of %d, want %d of %d", again.MaxPhysical(), again.LastStoreTime(), end, m.StoreTimestamp)
+		t.Errorf("after a restart the log ends at %d with a message of %d, want %d of %d", again.MaxPhysical(),
+			again.LastStoreTime(), end, m.StoreTimestamp)
 	}
 }
 
@@ -67,7 +68,9 @@ func TestClockIsSetBack(t *testing.T) {
 		_, _, due, _ := s.ConsumeQueueUnit(protocol.TopicSchedule, 2, m.QueueOffset)
 		equal(t, []int64{m.StoreTimestamp, due}, []int64{began.Add(want).UnixMilli(), began.Add(want + 10*time.Second).UnixMilli()})
 		found := int64(-1)
-		s.QueryKeys(protocol.TopicSchedule, "k", 1, m.StoreTimestamp-2000, m.StoreTimestamp+2000, func(b []byte) { found = physicalOffset(b) })
+		s.QueryKeys(protocol.TopicSchedule, "k", 1, m.StoreTimestamp-2000, m.StoreTimestamp+2000, func(b []byte) {
+			found = physicalOffset(b)
+		})
 		equal(t, found, m.PhysicalOffset)
 	}
 	stored(ahead)
@@ -233,7 +236,8 @@ func TestSlaveCrashWithClockSkew(t *testing.T) {
 				want++
 			}
 		}
-		if got := s.MaxOffset("T", 0) + s.MaxOffset("T", 1) + s.MaxOffset("T", 2); got != want || !bytes.Equal(s.logBytes(), log[:end]) {
+		if got := s.MaxOffset("T", 0) + s.MaxOffset("T", 1) + s.MaxOffset("T", 2); got != want ||
+			!bytes.Equal(s.logBytes(), log[:end]) {
 			t.Errorf("seed %d: %d of %d messages are in queues, of a log up to %d", seed, got, want, end)
 		}
 	}

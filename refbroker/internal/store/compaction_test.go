@@ -181,13 +181,14 @@ func (s *testStore) checkIngested(next int64) {
 func (s *testStore) newReplica(t *testing.T, meanwhile func(r *testStore, offset int64)) *testStore {
 	t.Helper()
 	var r *testStore
-	r = open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: onlyTopicC, FetchCompacted: func(topic string, queue int32, offset int64) ([]byte, int64, error) {
-		var res GetResult
-		defer res.Release()
-		s.Get(GetQuery{Topic: topic, Queue: queue, Offset: offset, MaxMessages: 3}, &res)
-		meanwhile(r, offset)
-		return slices.Concat(res.Segments...), res.Next, nil
-	}})
+	r = open(t, compactedConfig(storetest.TempDir(t)),
+		Options{CompactedTopics: onlyTopicC, FetchCompacted: func(topic string, queue int32, offset int64) ([]byte, int64, error) {
+			var res GetResult
+			defer res.Release()
+			s.Get(GetQuery{Topic: topic, Queue: queue, Offset: offset, MaxMessages: 3}, &res)
+			meanwhile(r, offset)
+			return slices.Concat(res.Segments...), res.Next, nil
+		}})
 	must(t, r.BecomeSlave())
 	must(t, r.Replicate(s.MinPhysical(), s.logBytes()))
 	r.awaitDispatch()
@@ -229,7 +230,8 @@ func TestCompactionFollowsQueue(t *testing.T) {
 // TestCompactedBatches: all messages of an inner batch count as ingested.
 func TestCompactedBatches(t *testing.T) {
 	t.Parallel()
-	s := open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: onlyTopicC, IsBatchTopic: func(string) bool { return true }})
+	s := open(t, compactedConfig(storetest.TempDir(t)),
+		Options{CompactedTopics: onlyTopicC, IsBatchTopic: func(string) bool { return true }})
 	m := message("C", 0, "three", protocol.PropKeys, "k")
 	markInnerBatch(m, 3)
 	s.put(m)
@@ -310,13 +312,14 @@ func TestCompactedAgain(t *testing.T) {
 	t.Parallel()
 	var s *testStore
 	var deleting atomic.Bool
-	s = open(t, compactedConfig(storetest.TempDir(t)), Options{CompactedTopics: onlyTopicC, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
-		if op == vfstest.OpRemove && strings.Contains(path, compactionLogDir) && deleting.Swap(false) {
-			s.put(message("C", 0, "value 0", protocol.PropKeys, "k0"))
-			s.compaction.ingestAll(context.Background())
-		}
-		return nil
-	})})
+	s = open(t, compactedConfig(storetest.TempDir(t)),
+		Options{CompactedTopics: onlyTopicC, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+			if op == vfstest.OpRemove && strings.Contains(path, compactionLogDir) && deleting.Swap(false) {
+				s.put(message("C", 0, "value 0", protocol.PropKeys, "k0"))
+				s.compaction.ingestAll(context.Background())
+			}
+			return nil
+		})})
 	s.putKeyUpdates(60)
 	s.compaction.ingestAll(t.Context())
 	deleting.Store(true)
@@ -345,12 +348,14 @@ func TestDamagedUnitOfCompacted(t *testing.T) {
 // TestStuckCompaction: the log retains what compaction cannot ingest, but not until the disk is full.
 func TestStuckCompaction(t *testing.T) {
 	t.Parallel()
-	s, disk := cleanedStore(t, Options{CompactedTopics: func() []string { return []string{"T"} }, FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
-		if op == vfstest.OpMkdir && strings.Contains(path, compactionDir) {
-			return syscall.EIO
-		}
-		return nil
-	})}, nil)
+	s, disk := cleanedStore(t,
+		Options{CompactedTopics: func() []string { return []string{"T"} },
+			FS: vfstest.Inject(unsynced, func(op vfstest.Op, path string) error {
+				if op == vfstest.OpMkdir && strings.Contains(path, compactionDir) {
+					return syscall.EIO
+				}
+				return nil
+			})}, nil)
 	files := len(*s.log.files.Load())
 	s.age(files - 1)
 	for _, row := range [][2]int{{80, files}, {87, files - 1}} {

@@ -173,7 +173,8 @@ func TestBatchQueueByTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tc := range []struct{ ms, lower, upper int64 }{
-		{0, 0, 0}, {10, 0, 0}, {15, 2, 0}, {20, 2, 4}, {30, 6, 6}, {40, 6, 6}, {50, 8, 8}, {55, 10, 0}, {70, 14, 14}, {80, 14, 14}, {90, 16, 16}, {99, 16, 16},
+		{0, 0, 0}, {10, 0, 0}, {15, 2, 0}, {20, 2, 4}, {30, 6, 6}, {40, 6, 6}, {50, 8, 8}, {55, 10, 0}, {70, 14, 14}, {80, 14,
+			14}, {90, 16, 16}, {99, 16, 16},
 	} {
 		equal(t, [3]int64{tc.ms, q.offsetByTime(tc.ms, false), q.offsetByTime(tc.ms, true)}, [3]int64{tc.ms, tc.lower, tc.upper})
 	}

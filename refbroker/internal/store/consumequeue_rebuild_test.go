@@ -245,7 +245,8 @@ func TestIndexRebuildFails(t *testing.T) {
 		return nil
 	})
 	log, text := logged()
-	if _, err := tryOpen(t, cfg, Options{FS: broken, Log: log}); !errors.Is(err, syscall.EMFILE) || strings.Contains(text.String(), "will retry") {
+	if _, err := tryOpen(t, cfg, Options{FS: broken, Log: log}); !errors.Is(err, syscall.EMFILE) ||
+		strings.Contains(text.String(), "will retry") {
 		t.Errorf("open says %v, and the log %s", err, text)
 	}
 }

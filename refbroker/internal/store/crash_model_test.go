@@ -133,7 +133,8 @@ func (m *model) compareLog(s *Store, log []protocol.Message, power bool) error {
 				old.name(), old.PhysicalOffset, old.end(), m.sure, power, s.log.minOffset(), s.log.writeOffset.Load())
 		}
 		if old.end() <= s.log.writeOffset.Load() {
-			return fmt.Errorf("%s at %d…%d is missing before the end of the log, %d", old.name(), old.PhysicalOffset, old.end(), s.log.writeOffset.Load())
+			return fmt.Errorf("%s at %d…%d is missing before the end of the log, %d", old.name(), old.PhysicalOffset, old.end(),
+				s.log.writeOffset.Load())
 		}
 	}
 	for _, sent := range m.sent {
@@ -305,7 +306,8 @@ func compareQueue(s *Store, key queueKey, want []*sent) error {
 	for i, m := range want {
 		phys, size, tags, ok := s.ConsumeQueueUnit(key.topic, key.id, m.QueueOffset+m.messages()-1)
 		if !ok || phys != m.PhysicalOffset || size != m.StoreSize || tags != m.tags() {
-			return fmt.Errorf("unit %d is %d+%d tags %d (%v), want %d+%d tags %d", i, phys, size, tags, ok, m.PhysicalOffset, m.StoreSize, m.tags())
+			return fmt.Errorf("unit %d is %d+%d tags %d (%v), want %d+%d tags %d", i, phys, size, tags, ok, m.PhysicalOffset,
+				m.StoreSize, m.tags())
 		}
 		if err := compareBits(s, key, m); err != nil {
 			return err
@@ -398,7 +400,9 @@ func hasKey(r *protocol.Message, key string) bool {
 
 // Messages of the random load.
 
-var crashTopics = []string{"T", "Batches", "Other", protocol.TopicSchedule, "%RETRY%" + strings.Repeat("group-", 25), strings.Repeat("L", 127)}
+var crashTopics = []string{
+	"T", "Batches", "Other", protocol.TopicSchedule, "%RETRY%" + strings.Repeat("group-", 25), strings.Repeat("L", 127),
+}
 
 // newMessage makes up a message.
 func (m *model) newMessage(r *rand.Rand) *sent {

@@ -23,7 +23,9 @@ import (
 func killImage(t testing.TB, cfg Config) string {
 	t.Helper()
 	dir := storetest.TempDir(t)
-	for _, part := range []string{"abort", "checkpoint", "index", "consumequeue", "consumequeue_ext", "batchconsumequeue", "commitlog"} {
+	for _, part := range []string{
+		"abort", "checkpoint", "index", "consumequeue", "consumequeue_ext", "batchconsumequeue", "commitlog",
+	} {
 		copyTree(t, filepath.Join(cfg.StorePathRootDir, part), filepath.Join(dir, part))
 	}
 	return dir

@@ -59,7 +59,8 @@ func (c *trialCounts) add(o trialCounts) {
 }
 
 func (c trialCounts) String() string {
-	return fmt.Sprintf("%d lives ended by %d stops, %d kills and %d power cuts, %d of these in a recovery; %d faults; %d messages, %d lost without a promise",
+	return fmt.Sprintf("%d lives ended by %d stops, %d kills and %d power cuts, %d of these in a recovery; %d faults; %d "+
+		"messages, %d lost without a promise",
 		c.lives, c.stops, c.kills, c.cuts, c.recoveryCrashes, c.faults, c.messages, c.lost)
 }
 
@@ -553,7 +554,8 @@ func (c *trial) checkCovered(times *checkpointData, durable, seen map[string][]b
 	for _, m := range c.model.log {
 		at := m.PhysicalOffset % size
 		covered := m.end() <= times.logOffset || (byTime && m.StoreTimestamp < times.logTime) || m.PhysicalOffset < trusted
-		if covered && !sameRange(durable, seen, filepath.Join("/store/commitlog", fileName(m.PhysicalOffset-at)), at, int64(m.StoreSize)) {
+		if covered &&
+			!sameRange(durable, seen, filepath.Join("/store/commitlog", fileName(m.PhysicalOffset-at)), at, int64(m.StoreSize)) {
 			return fmt.Errorf("checkpoint says %+v, %s of %d at %d is not durable", *times, m.name(), m.StoreTimestamp, m.PhysicalOffset)
 		}
 		if !m.plain() || m.PhysicalOffset >= trusted {

@@ -32,7 +32,9 @@ type damageable struct {
 func damageables(t *testing.T) []damageable {
 	var all []damageable
 	for _, abort := range []bool{true, false} {
-		d := damageable{name: fmt.Sprint("go abort=", abort), dir: damagedStore(t, abort).cfg.StorePathRootDir, cfg: tailConfig, loose: abort}
+		d := damageable{
+			name: fmt.Sprint("go abort=", abort), dir: damagedStore(t, abort).cfg.StorePathRootDir, cfg: tailConfig, loose: abort,
+		}
 		for i := range tailMessages {
 			d.expect(t, "T", tailMessage(i))
 		}
@@ -104,7 +106,8 @@ func (d *damageable) round(t *testing.T, round int, random *rand.Rand) {
 		if len(moved) > d.unguardedBodies(what) {
 			t.Errorf("%v are in another queue", moved)
 		}
-		if said := strings.Contains(text.String(), "level=ERROR") || strings.Contains(text.String(), "truncated an incomplete record"); !said && (len(bodies) > d.unguardedBodies(what) || len(keys) > d.unguarded(what)) {
+		if said := strings.Contains(text.String(), "level=ERROR") || strings.Contains(text.String(),
+			"truncated an incomplete record"); !said && (len(bodies) > d.unguardedBodies(what) || len(keys) > d.unguarded(what)) {
 			t.Errorf("%v and the keys %v are missing, and nobody says so", bodies, keys)
 		}
 		if err := s.Close(); err != nil {
@@ -190,7 +193,8 @@ func (d *damageable) missing(s *testStore) (bodies, keys, moved []string) {
 				var m protocol.Message
 				n, err := protocol.DecodeMessage(segment, &m)
 				uniq, _ := protocol.Property(m.Properties, protocol.PropUniqKey)
-				if elsewhere, ok := d.keys[[2]string{key.topic, uniq}]; ok && elsewhere == string(m.Body) && !slices.Contains(want, elsewhere) {
+				if elsewhere, ok := d.keys[[2]string{key.topic, uniq}]; ok && elsewhere == string(m.Body) &&
+					!slices.Contains(want, elsewhere) {
 					moved = append(moved, fmt.Sprint(key, " ", at))
 				} else if err != nil || n != len(segment) || !slices.Contains(want, string(m.Body)) || m.Topic != key.topic {
 					s.t.Errorf("%v at %d: garbage %q, %v", key, at, segment, err)

@@ -139,8 +139,8 @@ func (d *dispatcher) runRound(ctx context.Context) {
 	_ = d.continueRound(ctx) // if the store stops first, recovery redoes the round
 }
 
-// beginRound returns the segment that the round reads, or nil. The round keeps a reference, because the properties of its arrivals
-// alias the mapping. The caller holds mu.
+// beginRound returns the segment that the round reads, or nil. The round keeps a reference, because the properties of
+// its arrivals alias the mapping. The caller holds mu.
 func (d *dispatcher) beginRound() *segment {
 	d.next = d.offset.Load()
 	return d.log.find(d.next)

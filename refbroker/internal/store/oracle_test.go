@@ -62,7 +62,8 @@ func java(t *testing.T, commands ...string) map[string][]string {
 	peer := profilestest.JavaPeer(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
-	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home=" + storetest.TempDir(t), "-Dfile.encoding=UTF-8"}, peer.ModuleFlags()...)
+	args := append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-Duser.home=" + storetest.TempDir(t), "-Dfile.encoding=UTF-8"},
+		peer.ModuleFlags()...)
 	args = append(args, "-cp", peer.Classpath, "testdata/oracle/StoreOracle.java")
 	cmd := exec.CommandContext(ctx, peer.Java, append(args, commands...)...)
 	var out, logs bytes.Buffer

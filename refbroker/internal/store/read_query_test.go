@@ -273,7 +273,8 @@ func TestStats(t *testing.T) {
 		sum += n
 	}
 	equal(t, sum, 2)
-	if use := s.DiskUsage(); use.CommitLog < 0 || use.CommitLog > 1 || use.Index != -1 || st.EarliestStoreTime < time.Now().UnixMilli()-60_000 {
+	if use := s.DiskUsage(); use.CommitLog < 0 || use.CommitLog > 1 || use.Index != -1 ||
+		st.EarliestStoreTime < time.Now().UnixMilli()-60_000 {
 		t.Errorf("%+v", st)
 	}
 }

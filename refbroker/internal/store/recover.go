@@ -297,7 +297,8 @@ func (r *recovery) endOfDamage(f *segment) int64 {
 	}
 	var m protocol.Message
 	to := l.nextIntact(f, r.at, f.end())
-	if _, err := protocol.DecodeMessage(f.slice(to, f.end()), &m); err == nil && m.StoreTimestamp < r.time-ClockSlack.Milliseconds() {
+	if _, err := protocol.DecodeMessage(f.slice(to, f.end()), &m); err == nil &&
+		m.StoreTimestamp < r.time-ClockSlack.Milliseconds() {
 		return r.at
 	}
 	if to == f.end() {
@@ -318,8 +319,9 @@ func (r *recovery) endOfDamage(f *segment) int64 {
 	return to
 }
 
-// damagedRecordSize returns the size of the invalid record at the start of b, whose physical offset is at. It returns 0 unless the
-// record has a consistent header, or its size field or the sum of its other lengths leads to the end of a checksum property.
+// damagedRecordSize returns the size of the invalid record at the start of b, whose physical offset is at. It returns 0
+// unless the record has a consistent header, or its size field or the sum of its other lengths leads to the end of a
+// checksum property.
 func damagedRecordSize(b []byte, at int64) int64 {
 	var m protocol.Message
 	if size, err := protocol.DecodeMessage(b, &m); err == nil && m.PhysicalOffset == at {
@@ -580,8 +582,8 @@ func (r *recovery) replayFrom(from int64) error {
 	return r.s.checkpoint.write()
 }
 
-// markCrashed creates the abort file, so that the next recovery assumes a crash if this one does not finish. The next write of the
-// checkpoint records the same, in case the abort file is lost.
+// markCrashed creates the abort file, so that the next recovery assumes a crash if this one does not finish. The next
+// write of the checkpoint records the same, in case the abort file is lost.
 func (r *recovery) markCrashed() error {
 	if !r.clean {
 		return nil

@@ -69,7 +69,8 @@ func TestLeftoverSpareLeavesNoGap(t *testing.T) {
 	cfg := stoppedStore(t)
 	s := open(t, cfg, Options{})
 	leftover := fileName(s.log.FileEnd() + cfg.MappedFileSizeCommitLog) // after the spare
-	must(t, os.WriteFile(filepath.Join(cfg.StorePathRootDir, "commitlog", leftover), make([]byte, cfg.MappedFileSizeCommitLog), 0o600))
+	must(t, os.WriteFile(filepath.Join(cfg.StorePathRootDir, "commitlog", leftover),
+		make([]byte, cfg.MappedFileSizeCommitLog), 0o600))
 	s.log.spare <- <-s.log.spare // waits until it exists
 	must(t, s.Close())
 	open(t, cfg, Options{})

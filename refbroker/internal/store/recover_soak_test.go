@@ -76,7 +76,8 @@ func fillStore(t *testing.T, cfg Config, size int64, body int) {
 	}
 	text := strings.Repeat("x", body)
 	for i := 0; s.Stats().CommitLogMax < size-int64(body)-1024; i++ {
-		m := message("Orders", int32(i%8), text, protocol.PropUniqKey, fmt.Sprintf("7F000001000000000000%012X", i), protocol.PropTags, "tag")
+		m := message("Orders", int32(i%8), text, protocol.PropUniqKey, fmt.Sprintf("7F000001000000000000%012X", i),
+			protocol.PropTags, "tag")
 		for s.Append(m).Status != PutOK {
 			time.Sleep(time.Millisecond) // the disk is behind
 		}

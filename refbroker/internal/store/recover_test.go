@@ -121,7 +121,9 @@ var logTails = []tailRow{
 	{"next file made ahead", 0, func(d *tail) {
 		os.WriteFile(d.path("commitlog/"+fileName(d.end()/d.size*d.size+d.size)), make([]byte, d.size), 0o644)
 	}},
-	{"next file without a length", 0, func(d *tail) { os.WriteFile(d.path("commitlog/"+fileName(d.end()/d.size*d.size+d.size)), nil, 0o644) }},
+	{"next file without a length", 0, func(d *tail) {
+		os.WriteFile(d.path("commitlog/"+fileName(d.end()/d.size*d.size+d.size)), nil, 0o644)
+	}},
 }
 
 // otherTails damage what is trusted after a clean stop.
@@ -155,7 +157,9 @@ var otherTails = []tailRow{
 			copy(b, appendUnit(nil, unit{phys: d.end(), size: 200}))
 		})
 	}},
-	{"consume queue file without a length", 0, func(d *tail) { os.WriteFile(d.path("consumequeue/T/0/"+fileName(50*cqUnitSize)), nil, 0o644) }},
+	{"consume queue file without a length", 0, func(d *tail) {
+		os.WriteFile(d.path("consumequeue/T/0/"+fileName(50*cqUnitSize)), nil, 0o644)
+	}},
 	{"no index", 0, func(d *tail) { d.remove("index") }},
 	{"index without its last entries", 0, func(d *tail) {
 		d.edit(d.index(), indexHeaderSize+400+30*indexEntrySize, func(b []byte) { clear(b) })
@@ -195,7 +199,8 @@ func damagedStore(t *testing.T, abort bool) *tail {
 }
 
 func tailMessage(i int) *protocol.Message {
-	return message("T", int32(i%2), fmt.Sprint("message ", i, " of some length, to fill a file or two: ............................................"),
+	return message("T", int32(i%2),
+		fmt.Sprint("message ", i, " of some length, to fill a file or two: ............................................"),
 		protocol.PropUniqKey, fmt.Sprint("unique", i), protocol.PropKeys, fmt.Sprint("key", i, " all"), protocol.PropTags, "tag")
 }
 

@@ -112,7 +112,8 @@ func (s *Store) Extend(ctx context.Context, replica Replica) error {
 			}
 			return err
 		}
-		if marker := more[max(len(more)-blankSize, 0):]; isEndOfFile(marker) && s.log.verify(marker, end+int64(len(more)-blankSize)) > 0 {
+		if marker := more[max(len(more)-blankSize, 0):]; isEndOfFile(marker) &&
+			s.log.verify(marker, end+int64(len(more)-blankSize)) > 0 {
 			more = append(more, make([]byte, binary.BigEndian.Uint32(marker)-blankSize)...)
 		}
 		if err := s.Replicate(end, more); err != nil || s.log.writeOffset.Load() == end {
@@ -183,7 +184,8 @@ func (r *repair) repairLogAt(offset int64) error {
 			errs = append(errs, ErrDamaged)
 		} else if err := r.repairRange(f, part); err != nil {
 			r.unrepaired = append(r.unrepaired, part)
-			errs = append(errs, fmt.Errorf("%d bytes at offset %d of the log (%s) are damaged: %w", part.to-part.from, part.from, f.path, err))
+			errs = append(errs,
+				fmt.Errorf("%d bytes at offset %d of the log (%s) are damaged: %w", part.to-part.from, part.from, f.path, err))
 		}
 	}
 	return cmp.Or(errs...)

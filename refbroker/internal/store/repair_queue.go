@@ -273,7 +273,8 @@ func (r *repair) rebuildUnits(q *queue, n int64) error {
 			return err
 		}
 	}
-	r.logger.Warn("damaged units of a consume queue were rebuilt from the log", "topic", q.topic, "queue", q.id, "unit", first, "units", len(units))
+	r.logger.Warn("damaged units of a consume queue were rebuilt from the log", "topic", q.topic, "queue", q.id, "unit",
+		first, "units", len(units))
 	return q.overwrite(first, units)
 }
 
@@ -315,9 +316,11 @@ func (r *repair) findUnits(q *queue, in span) (units []unit, err error) {
 			if !intact {
 				r.damage.reportOffset(part.from)
 				damaged = ErrDamaged
-			} else if _, err := protocol.DecodeMessage(f.slice(part.from, part.to), &m); err == nil && isQueued(&m) && m.PhysicalOffset >= q.createdAtPhys {
+			} else if _, err := protocol.DecodeMessage(f.slice(part.from, part.to), &m); err == nil && isQueued(&m) &&
+				m.PhysicalOffset >= q.createdAtPhys {
 				p.parse(m.Properties)
-				if (m.Topic == q.topic && m.QueueID == q.id) || (q.isLight() && slices.Contains(strings.Split(p.multi, lmqSeparator), q.topic)) {
+				if (m.Topic == q.topic && m.QueueID == q.id) ||
+					(q.isLight() && slices.Contains(strings.Split(p.multi, lmqSeparator), q.topic)) {
 					if u, _, ok := r.dispatcher.makeUnit(&m, q, &p); ok {
 						units = append(units, u)
 					}

@@ -42,7 +42,8 @@ func TestRepairOfRandomDamage(t *testing.T) {
 func (v *victim) damageRandomly(random *rand.Rand) {
 	t := v.files.t
 	for range 1 + random.IntN(3) {
-		prefix := []string{"commitlog/", "commitlog/", "consumequeue/", "consumequeue/", "index/", manifestFile, "checkpoint"}[random.IntN(7)]
+		prefix := []string{"commitlog/", "commitlog/", "consumequeue/", "consumequeue/", "index/", manifestFile,
+			"checkpoint"}[random.IntN(7)]
 		var names []string
 		must(t, fs.WalkDir(os.DirFS(v.files.path(".")), ".", func(name string, e fs.DirEntry, err error) error {
 			if err == nil && !e.IsDir() && strings.HasPrefix(name, prefix) && !strings.HasSuffix(name, ".bak") {

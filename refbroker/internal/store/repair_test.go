@@ -284,12 +284,14 @@ func TestRepairOfFiles(t *testing.T) {
 	o := newOriginal(t, nil)
 	marker := o.end(o.inFile(1)[0] - 1)
 	for name, damage := range map[string]func(v *victim){
-		"size of an end marker":       func(v *victim) { v.flip(marker + 3) },
-		"magic of an end marker":      func(v *victim) { v.flip(marker + 7) },
-		"zeroed sector":               func(v *victim) { v.files.log(o.LogFileSize()+1024, func(b []byte) { clear(b[:512]) }) },
-		"zeroed end of the log":       func(v *victim) { v.files.log(o.start(tailMessages-3), func(b []byte) { clear(b) }) },
-		"zeroed checksum":             func(v *victim) { v.files.log(o.end(30)-30, func(b []byte) { clear(b[:30]) }) },
-		"garbage over a checksum":     func(v *victim) { v.files.log(o.end(30)-30, func(b []byte) { copy(b, strings.Repeat("garbage", 10)) }) },
+		"size of an end marker":  func(v *victim) { v.flip(marker + 3) },
+		"magic of an end marker": func(v *victim) { v.flip(marker + 7) },
+		"zeroed sector":          func(v *victim) { v.files.log(o.LogFileSize()+1024, func(b []byte) { clear(b[:512]) }) },
+		"zeroed end of the log":  func(v *victim) { v.files.log(o.start(tailMessages-3), func(b []byte) { clear(b) }) },
+		"zeroed checksum":        func(v *victim) { v.files.log(o.end(30)-30, func(b []byte) { clear(b[:30]) }) },
+		"garbage over a checksum": func(v *victim) {
+			v.files.log(o.end(30)-30, func(b []byte) { copy(b, strings.Repeat("garbage", 10)) })
+		},
 		"last checksum is cut":        func(v *victim) { v.truncateFile(v.logFile(2), o.MaxPhysical()%o.LogFileSize()-30) },
 		"first file truncated":        func(v *victim) { v.truncateFile(v.logFile(0), 1000) },
 		"middle file emptied":         func(v *victim) { v.truncateFile(v.logFile(1), 0) },

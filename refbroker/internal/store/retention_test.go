@@ -195,7 +195,8 @@ func TestFullDiskRejectsAppends(t *testing.T) {
 		fsys.percent.Store(step.percent)
 		s.cleaner.runOnce(t.Context())
 		equal(t, s.append(message("T", 0, "x")).Status, step.status)
-		if err := s.CheckWritable(); err != nil && !strings.Contains(err.Error(), fmt.Sprint(step.percent, "% of the partition of the commit log")) && step.percent > 90 {
+		if err := s.CheckWritable(); err != nil &&
+			!strings.Contains(err.Error(), fmt.Sprint(step.percent, "% of the partition of the commit log")) && step.percent > 90 {
 			t.Errorf("%d%%: %v", step.percent, err)
 		}
 	}

@@ -106,7 +106,8 @@ type Store struct {
 }
 
 // Open locks the store directory, loads the files and recovers them. Reads work once it returns; appends must
-// wait for Start. If damage keeps the log from being dispatched, the store is a slave until Repair and BecomeMaster. Its errors may match ErrConfig, ErrLocked, ErrStopped or vfs.ErrRepairable.
+// wait for Start. If damage keeps the log from being dispatched, the store is a slave until Repair and BecomeMaster.
+// Its errors may match ErrConfig, ErrLocked, ErrStopped or vfs.ErrRepairable.
 func Open(cfg Config, opt Options) (*Store, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
@@ -299,7 +300,9 @@ func (s *Store) restoreFiles(recorded checkpointData, clean bool) error {
 	if !s.replicated { // operators delete the oldest files to free space, and no replica could restore them
 		start = NoLimit
 	}
-	missing, err := restoreSequence(s.fs, l.fileSize, l.paths.all(), start, recorded.logOffset, func(base int64) string { return l.paths.dir(base, l.fileSize) })
+	missing, err := restoreSequence(s.fs, l.fileSize, l.paths.all(), start, recorded.logOffset, func(base int64) string {
+		return l.paths.dir(base, l.fileSize)
+	})
 	if err != nil {
 		return fmt.Errorf("recreate missing parts of the commit log: %w", err)
 	}

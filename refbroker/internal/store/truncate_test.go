@@ -140,7 +140,8 @@ func TestTailCannotBeSaved(t *testing.T) {
 		return nil
 	})
 	_, err := tryOpen(t, d.cfg, Options{FS: full})
-	if err == nil || !strings.Contains(err.Error(), "2 readable messages after it cannot be saved") || !strings.Contains(err.Error(), "free some disk space") {
+	if err == nil || !strings.Contains(err.Error(), "2 readable messages after it cannot be saved") ||
+		!strings.Contains(err.Error(), "free some disk space") {
 		t.Errorf("open says %v", err)
 	}
 	// The kill may have come between the creation of the spare segment and its extension, which Open completes.

@@ -16,7 +16,9 @@ func TestWaiters(t *testing.T) {
 	const n = 1000
 	var completed []int
 	for i := range n {
-		l.Add(int64(i), 0, time.Hour, waitFunc(func(Status) { completed = append(completed, i) }), func() (Status, bool) { return PutOK, i%4 == 3 })
+		l.Add(int64(i), 0, time.Hour, waitFunc(func(Status) { completed = append(completed, i) }), func() (Status, bool) {
+			return PutOK, i%4 == 3
+		})
 	}
 	equal(t, len(completed), n/4)
 	completed = completed[:0]

@@ -24,7 +24,9 @@ func BenchmarkDeliver(b *testing.B) {
 	if err := s.Start(); err != nil {
 		b.Fatal(err)
 	}
-	tm, err := Open(Options{Root: cfg.StorePathRootDir, Log: slog.New(slog.DiscardHandler), Store: s, Settings: func() *Settings { return &set },
+	tm, err := Open(Options{Root: cfg.StorePathRootDir, Log: slog.New(slog.DiscardHandler), Store: s, Settings: func() *Settings {
+		return &set
+	},
 		Now: func() time.Time { return time.UnixMilli(now) }})
 	if err != nil {
 		b.Fatal(err)

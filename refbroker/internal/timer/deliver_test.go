@@ -164,7 +164,10 @@ func TestMessagesExpire(t *testing.T) {
 func TestUnreadable(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
-	for _, props := range []string{"", "TIMER_OUT_MS\x01soon\x02", "TIMER_OUT_MS\x015\x02REAL_TOPIC\x01T\x02", "TIMER_OUT_MS\x015\x02REAL_TOPIC\x01" + Topic + "\x02REAL_QID\x010\x02"} {
+	for _, props := range []string{
+		"", "TIMER_OUT_MS\x01soon\x02", "TIMER_OUT_MS\x015\x02REAL_TOPIC\x01T\x02",
+		"TIMER_OUT_MS\x015\x02REAL_TOPIC\x01" + Topic + "\x02REAL_QID\x010\x02",
+	} {
 		w.store.Append(&protocol.Message{Topic: Topic, Body: []byte("?"), Properties: props})
 	}
 	w.putAt(start-1, "late", "")

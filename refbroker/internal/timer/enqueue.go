@@ -200,7 +200,13 @@ func (t *Timer) addToSlot(c *request, phys int64, size int32, generation int) (p
 		c.roll = true
 		return late, nil
 	}
-	u := unit{magic: magicDefault, writeTime: min(t.writeTime, at), phys: phys, size: size, topicHash: protocol.JavaHash(c.realTopic)}
+	u := unit{
+		magic:     magicDefault,
+		writeTime: min(t.writeTime, at),
+		phys:      phys,
+		size:      size,
+		topicHash: protocol.JavaHash(c.realTopic),
+	}
 	if roll {
 		u.magic |= magicRoll
 	}

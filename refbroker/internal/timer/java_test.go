@@ -50,9 +50,10 @@ func writeGolden(t *testing.T, golden string) {
 	home := t.TempDir()
 	dir := filepath.Join(home, "store")
 	conf := filepath.Join(home, "broker.conf")
-	text := fmt.Sprintf("brokerName=broker-a\nbrokerIP1=127.0.0.1\nlistenPort=%d\nstorePathRootDir=%s\nmappedFileSizeCommitLog=65536\n"+
-		"mappedFileSizeConsumeQueue=1000\nmappedFileSizeTimerLog=1040\ntimerRollWindowSlot=100\nmaxMessageSize=32768\n"+
-		"maxHashSlotNum=100\nmaxIndexNum=400\n", goldenPort, dir)
+	text := fmt.Sprintf(
+		"brokerName=broker-a\nbrokerIP1=127.0.0.1\nlistenPort=%d\nstorePathRootDir=%s\nmappedFileSizeCommitLog=65536\n"+
+			"mappedFileSizeConsumeQueue=1000\nmappedFileSizeTimerLog=1040\ntimerRollWindowSlot=100\nmaxMessageSize=32768\n"+
+			"maxHashSlotNum=100\nmaxIndexNum=400\n", goldenPort, dir)
 	if err := os.WriteFile(conf, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -89,8 +90,9 @@ func sendGolden(t *testing.T) {
 	base := time.Now().Add(time.Minute).UnixMilli()
 	uniq := ""
 	for i := range goldenMessages {
-		h := &protocol.SendMessageRequestHeader{ProducerGroup: "P", Topic: fmt.Sprint("T", i%3), DefaultTopic: "TBW102", DefaultTopicQueueNums: 4,
-			BornTimestamp: time.Now().UnixMilli()}
+		h := &protocol.SendMessageRequestHeader{ProducerGroup: "P", Topic: fmt.Sprint("T", i%3), DefaultTopic: "TBW102",
+			DefaultTopicQueueNums: 4,
+			BornTimestamp:         time.Now().UnixMilli()}
 		at := base + int64(i%7)*1000 + int64(i)
 		switch {
 		case i%10 == 4:
@@ -133,7 +135,8 @@ func send(t *testing.T, client *remoting.Client, addr string, h *protocol.SendMe
 func awaitCheck(t *testing.T, path string, offset int64) {
 	for end := time.Now().Add(60 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		b, err := os.ReadFile(path)
-		if err == nil && len(b) >= checkpointSize && int64(be.Uint64(b[24:])) >= offset && int64(be.Uint64(b)) > time.Now().UnixMilli()-1500 {
+		if err == nil && len(b) >= checkpointSize && int64(be.Uint64(b[24:])) >= offset &&
+			int64(be.Uint64(b)) > time.Now().UnixMilli()-1500 {
 			time.Sleep(4 * time.Second) // for the two that come meanwhile, and what else Java writes
 			return
 		}

@@ -60,8 +60,8 @@ func (t *Timer) recover(fresh bool) error {
 	return nil
 }
 
-// saveLoweredOffset corrects a checkpoint whose offset is past the end of the timer topic, before new messages get the offsets of the
-// lost ones. Otherwise the recovery after another crash would skip the new messages.
+// saveLoweredOffset corrects a checkpoint whose offset is past the end of the timer topic, before new messages get the
+// offsets of the lost ones. Otherwise the recovery after another crash would skip the new messages.
 func (t *Timer) saveLoweredOffset() {
 	c := t.checkpointFile.written
 	if c.MasterTimerQueueOffset <= t.opt.Store.MaxOffset(Topic, 0) {
@@ -69,7 +69,8 @@ func (t *Timer) saveLoweredOffset() {
 	}
 	c.LastTimerQueueOffset = t.next
 	c.MasterTimerQueueOffset = t.next
-	if err := t.checkpointFile.write(c, true); err != nil { // a failing disk must not prevent the start, and the next flush tries again
+	// a failing disk must not prevent the start, and the next flush tries again
+	if err := t.checkpointFile.write(c, true); err != nil {
 		t.log.Error("the timer's corrected offset is not saved", "err", err)
 	}
 }

@@ -235,7 +235,8 @@ func TestFailedRebuild(t *testing.T) {
 	w.open()
 	w.timer.Pause()
 	w.diskErr = syscall.EIO
-	if err := w.timer.SyncCheckpoint(Checkpoint{LastReadTimeMs: start - 1000, MasterTimerQueueOffset: 1}); !errors.Is(err, syscall.EIO) {
+	if err := w.timer.SyncCheckpoint(Checkpoint{LastReadTimeMs: start - 1000, MasterTimerQueueOffset: 1}); !errors.Is(err,
+		syscall.EIO) {
 		t.Fatal(err)
 	}
 	w.diskErr = nil

@@ -27,7 +27,9 @@ func TestTouch(t *testing.T) {
 	}
 	must(t, os.Truncate(path, 3*pageSize+100))
 	must(t, Touch(path, m.Bytes()[:4*pageSize], 0))
-	for _, part := range [][2]int64{{0, 10 * pageSize}, {4*pageSize - 1, 4*pageSize + 1}, {4 * pageSize, 4*pageSize + 1}, {9 * pageSize, 10 * pageSize}} {
+	for _, part := range [][2]int64{
+		{0, 10 * pageSize}, {4*pageSize - 1, 4*pageSize + 1}, {4 * pageSize, 4*pageSize + 1}, {9 * pageSize, 10 * pageSize},
+	} {
 		err := Touch(path, m.Bytes()[part[0]:part[1]], part[0])
 		if !errors.Is(err, ErrFault) || !strings.Contains(err.Error(), path) {
 			t.Errorf("%d…%d: %v", part[0], part[1], err)

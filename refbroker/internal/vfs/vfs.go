@@ -213,8 +213,9 @@ func WriteWithBackup(fsys FS, path string, b []byte) error {
 	return fsys.SyncDir(dir)
 }
 
-// FinishFirstWrite creates path from the temporary file of an interrupted WriteWithBackup, and reports whether it has done so. Call
-// it only if path+".bak" is damaged, because the temporary file may be older than a backup that another program has written.
+// FinishFirstWrite creates path from the temporary file of an interrupted WriteWithBackup, and reports whether it has
+// done so. Call it only if path+".bak" is damaged, because the temporary file may be older than a backup that another
+// program has written.
 func FinishFirstWrite(fsys FS, path string) bool {
 	_, err := fsys.Stat(path)
 	return errors.Is(err, fs.ErrNotExist) && fsys.Rename(path+".tmp", path) == nil

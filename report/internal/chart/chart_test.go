@@ -71,8 +71,13 @@ func TestAxes(t *testing.T) {
 			}
 		}
 	}
-	for high, want := range map[float64]float64{0.97: 2, 1.5: 2, 2: 3, 1960: 3000, 2100: 3000, 2800: 3000, 4700: 5000, 4900: 10_000, 96: 100} { // runs of about the same height share an axis
-		for name, s := range map[string]Scale{"linear": LinearScale(RoundTop(high), 5, ShortCount), "counts": CountScale(RoundTop(high), 5)} {
+	// runs of about the same height share an axis
+	for high, want := range map[float64]float64{
+		0.97: 2, 1.5: 2, 2: 3, 1960: 3000, 2100: 3000, 2800: 3000, 4700: 5000, 4900: 10_000, 96: 100,
+	} {
+		for name, s := range map[string]Scale{
+			"linear": LinearScale(RoundTop(high), 5, ShortCount), "counts": CountScale(RoundTop(high), 5),
+		} {
 			if low := 5.0; name == "counts" && want < low {
 				continue
 			}
@@ -171,12 +176,15 @@ func TestLongLegend(t *testing.T) {
 	axis := LinearScale(1, 5, ShortCount)
 	c := &Chart{Name: "many", X: func(int) Scale { return axis }, Y: axis}
 	for i := range 24 {
-		c.Series = append(c.Series, Series{Label: fmt.Sprintf("java-single 16KiB queues=%d SYNC_FLUSH", i), Style: i, Points: plotter.XYs{{X: 0, Y: 0}, {X: 1, Y: 1}}})
+		c.Series = append(c.Series, Series{
+			Label: fmt.Sprintf("java-single 16KiB queues=%d SYNC_FLUSH", i), Style: i, Points: plotter.XYs{{X: 0, Y: 0}, {X: 1, Y: 1}},
+		})
 	}
 	svg := c.SVG(Narrow, "many", false)
 	var width, height, left, top, right, bottom float64
 	_, frame, _ := strings.Cut(string(svg), `viewBox="0 0 `)
-	if _, err := fmt.Sscanf(frame, `%f %f" data-area="%f %f %f %f"`, &width, &height, &left, &top, &right, &bottom); err != nil || bottom-top < 150 || bottom > height {
+	if _, err := fmt.Sscanf(frame, `%f %f" data-area="%f %f %f %f"`, &width, &height, &left, &top, &right, &bottom); err != nil ||
+		bottom-top < 150 || bottom > height {
 		t.Errorf("the plot goes down from %v to %v in a drawing of %v (%v)", top, bottom, height, err)
 	}
 }

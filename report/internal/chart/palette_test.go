@@ -87,7 +87,9 @@ func TestColourBlindReadersCanTellSeriesApart(t *testing.T) {
 			}
 		}
 	}
-	for _, together := range [][]int{{Send, Receive, Reference, Failure}, {mean, p50, p95, p99, p999, maximum}, {0, 1, 2, 3, 4, 5, 6}} {
+	for _, together := range [][]int{
+		{Send, Receive, Reference, Failure}, {mean, p50, p95, p99, p999, maximum}, {0, 1, 2, 3, 4, 5, 6},
+	} {
 		for i, one := range together {
 			for _, other := range together[:i] {
 				lineA, a := appearance(one)

@@ -42,7 +42,12 @@ func (c *Chart) ClipPeaks(l locale.Language, u Unit) {
 	c.Y.Format = u.Format
 	for _, s := range c.Series {
 		_, high := Range([]Series{s})
-		marks := Series{Label: l.Sprintf("%s above the axis, up to %s", s.Label, u.Format(high)), Style: s.Style, Dots: true, Rings: true}
+		marks := Series{
+			Label: l.Sprintf("%s above the axis, up to %s", s.Label, u.Format(high)),
+			Style: s.Style,
+			Dots:  true,
+			Rings: true,
+		}
 		for _, p := range s.Points {
 			if p.Y > c.Y.Max {
 				marks.Points = append(marks.Points, plotter.XY{X: p.X, Y: c.Y.Max})

@@ -108,7 +108,8 @@ func (c *svgCanvas) writeLength(prefix string, v vg.Length) {
 
 // writeLink adds an invisible link around a point.
 func (c *svgCanvas) writeLink(at vg.Point, href, title string) {
-	fmt.Fprintf(c, `<a href="%s"><title>%s</title><circle cx="%.1f" cy="%.1f" r="7" fill-opacity="0"/></a>`+"\n", escape(href), escape(title), at.X, -at.Y)
+	fmt.Fprintf(c, `<a href="%s"><title>%s</title><circle cx="%.1f" cy="%.1f" r="7" fill-opacity="0"/></a>`+"\n",
+		escape(href), escape(title), at.X, -at.Y)
 }
 
 func escape(s string) string {

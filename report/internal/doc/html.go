@@ -134,7 +134,8 @@ func cellHTML(c Cell) template.HTML {
 // isWide reports whether a table is too wide for a phone, where each row then becomes a small table of its own.
 func isWide(t Table) bool {
 	n := len(t.Head)
-	return n > 6 || (n > 4 && isProseColumn(t, n-1) && slices.ContainsFunc(t.Rows, func(r Row) bool { return isLongText(r.Cells[n-1]) }))
+	return n > 6 ||
+		(n > 4 && isProseColumn(t, n-1) && slices.ContainsFunc(t.Rows, func(r Row) bool { return isLongText(r.Cells[n-1]) }))
 }
 
 func isLongText(c Cell) bool { return tty.Width(c.Text) > 28 }

@@ -13,8 +13,10 @@ import (
 func TestPageContrast(t *testing.T) {
 	t.Parallel()
 	for n, vars := range cssVars(styleSheet) {
-		for _, p := range [][2]string{{"ink", "paper"}, {"muted", "paper"}, {"muted", "card"}, {"ink", "card"}, {"link", "paper"}, {"good", "paper"}, {"bad", "paper"},
-			{"bad", "card"}, {"good", "goodbg"}, {"bad", "badbg"}, {"warn", "warnbg"}, {"ink", "goodbg"}, {"ink", "badbg"}, {"ink", "warnbg"}} {
+		for _, p := range [][2]string{{"ink", "paper"}, {"muted", "paper"}, {"muted", "card"}, {"ink", "card"},
+			{"link", "paper"}, {"good", "paper"}, {"bad", "paper"},
+			{"bad", "card"}, {"good", "goodbg"}, {"bad", "badbg"}, {"warn", "warnbg"}, {"ink", "goodbg"}, {"ink", "badbg"},
+			{"ink", "warnbg"}} {
 			if r := reporttest.Contrast(t, vars[p[0]], vars[p[1]]); r < 4.5 {
 				t.Errorf("scheme %d: %s on %s has %.2f", n, p[0], p[1], r)
 			}

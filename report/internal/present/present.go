@@ -185,7 +185,8 @@ var ResultMarks = map[stats.Result]string{
 func ResultText(l locale.Language, w stats.Result) string {
 	return map[stats.Result]string{
 		stats.Better: l.Sprintf("better"), stats.Worse: l.Sprintf("worse"), stats.Differs: l.Sprintf("different"),
-		stats.NoDifference: l.Sprintf("no difference shown"), stats.Inconclusive: l.Sprintf("inconclusive"), stats.TooFew: l.Sprintf("too few runs"),
+		stats.NoDifference: l.Sprintf("no difference shown"), stats.Inconclusive: l.Sprintf("inconclusive"),
+		stats.TooFew: l.Sprintf("too few runs"),
 	}[w]
 }
 
@@ -247,7 +248,12 @@ func RunsChart(l locale.Language, name, title string, m results.Metric, lines []
 		unit.Format = func(v float64) string { return MetricValue(m, v).Text }
 		unit.Axis = func(_, high float64) chart.Scale { return chart.LinearScale(high, 5, unit.Format) }
 	}
-	c := &chart.Chart{Name: name, Title: title, Series: lines, X: func(ticks int) chart.Scale { return chart.RunScale(int(last), ticks) }}
+	c := &chart.Chart{
+		Name:   name,
+		Title:  title,
+		Series: lines,
+		X:      func(ticks int) chart.Scale { return chart.RunScale(int(last), ticks) },
+	}
 	return c.Fit(l, unit)
 }
 

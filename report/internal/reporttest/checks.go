@@ -126,7 +126,8 @@ func checkInside(t *testing.T, name string, el xml.StartElement) {
 	for _, a := range el.Attr {
 		switch k := strings.ToLower(a.Name.Local); {
 		case k == "xmlns":
-		case strings.HasPrefix(k, "on"), k == "src", k == "srcset", k == "action", k == "data", k == "href" && !strings.HasPrefix(a.Value, "#"),
+		case strings.HasPrefix(k, "on"), k == "src", k == "srcset", k == "action", k == "data",
+			k == "href" && !strings.HasPrefix(a.Value, "#"),
 			k == "http-equiv" && a.Value != "Content-Security-Policy", strings.Contains(a.Value, "url("), strings.Contains(a.Value, "://"):
 			t.Errorf("%s: attribute %s=%q of %s", name, k, a.Value, el.Name.Local)
 		}

@@ -74,7 +74,12 @@ func Stalled() Spec {
 			{Kind: "lost", Group: "orders", Producer: 0, Sequence: 71_235, Broker: "broker-a", Queue: 3, Offset: 9_121},
 			{Kind: "duplicated", Group: "audit", Producer: 1, Sequence: 12, Broker: "broker-a", Queue: 0, Offset: 3},
 		}
-		r.Faults = []results.Fault{{Action: "freeze", Target: "broker-a", AtMillis: 24_000, Gap: map[string]int64{"total": 1_830, "detect": 120}}}
+		r.Faults = []results.Fault{{
+			Action:   "freeze",
+			Target:   "broker-a",
+			AtMillis: 24_000,
+			Gap:      map[string]int64{"total": 1_830, "detect": 120},
+		}}
 	}
 	return m
 }
@@ -363,7 +368,13 @@ func (k *specWriter) finish(seconds int, late *hdrhistogram.Histogram) error {
 			Command:       "rmqbench node broker -c broker.conf",
 		},
 	}
-	r.Generator = results.Generator{Lateness: results.LatencyOf(late), CPUSeconds: 18.2, RSSBytes: 80 << 20, GCPauseMillis: 4.21, MaxProcs: 1}
+	r.Generator = results.Generator{
+		Lateness:      results.LatencyOf(late),
+		CPUSeconds:    18.2,
+		RSSBytes:      80 << 20,
+		GCPauseMillis: 4.21,
+		MaxProcs:      1,
+	}
 	if k.Extra != nil {
 		if err := k.Extra(k.w); err != nil {
 			return err
@@ -382,7 +393,9 @@ func rankFailures(r *results.Run) {
 		for o, m := range p.TimedOperations {
 			l := m.Of(o)
 			l.Failed = max(l.Failed, p.FailedCount(o, m.From))
-			for name, us := range map[string]**int64{"p50": &l.P50, "p90": &l.P90, "p95": &l.P95, "p99": &l.P99, "p99.9": &l.P999, "p99.99": &l.P9999} {
+			for name, us := range map[string]**int64{
+				"p50": &l.P50, "p90": &l.P90, "p95": &l.P95, "p99": &l.P99, "p99.9": &l.P999, "p99.99": &l.P9999,
+			} {
 				if l.AmongFailures(name) {
 					*us = nil
 				}
@@ -477,7 +490,15 @@ func Failover() Spec {
 		}
 		r.Faults = []results.Fault{f}
 		r.Outages = []results.Outage{
-			{Clients: results.Producers, Broker: "broker-a", AtMillis: 24_000, Millis: 14_900, ResolutionMillis: 10, Fault: new(0), Missing: new(int64(1))},
+			{
+				Clients:          results.Producers,
+				Broker:           "broker-a",
+				AtMillis:         24_000,
+				Millis:           14_900,
+				ResolutionMillis: 10,
+				Fault:            new(0),
+				Missing:          new(int64(1)),
+			},
 			{Clients: results.Consumers, Broker: "broker-a", AtMillis: 24_000, Millis: 15_213, ResolutionMillis: 10, Fault: new(0)},
 		}
 	}

@@ -20,7 +20,8 @@ func Profile(t testing.TB, name string, settings map[string]string) *profiles.Pr
 	Must(t, err)
 	if p.Kind == profiles.Java {
 		p.Java.Heap = "512m"
-		p.Java.Options = slices.Concat(p.Java.Options, []string{"-XX:-UseG1GC", "-XX:+UseSerialGC", "-XX:-AlwaysPreTouch"}, JVMOptions(t))
+		p.Java.Options = slices.Concat(p.Java.Options, []string{"-XX:-UseG1GC", "-XX:+UseSerialGC", "-XX:-AlwaysPreTouch"},
+			JVMOptions(t))
 		maps.Copy(p.Settings, JavaSettings)
 	}
 	maps.Copy(p.Settings, settings)
@@ -45,7 +46,8 @@ func awaitRegistration(t testing.TB, nameServer string) {
 	})
 }
 
-// StartProfile starts the nodes of a profile as processes, and waits until a broker is registered. It sets the directories and the command of the options.
+// StartProfile starts the nodes of a profile as processes, and waits until a broker is registered. It sets the
+// directories and the command of the options.
 func StartProfile(t testing.TB, p *profiles.Profile, o profiles.Options) profiles.Cluster {
 	t.Helper()
 	o.Dir = t.TempDir()
@@ -59,7 +61,8 @@ func StartProfile(t testing.TB, p *profiles.Profile, o profiles.Options) profile
 	c, err := p.Start(t.Context(), o)
 	Must(t, err)
 	t.Cleanup(func() { Must(t, c.Stop(stopContext)) })
-	if p.Kind == profiles.Java && len(c.NameServers()) > 0 && o.Admin == nil && p.Settings["namesrvAddr"] == "" { // with Admin, Start has waited
+	// with Admin, Start has waited
+	if p.Kind == profiles.Java && len(c.NameServers()) > 0 && o.Admin == nil && p.Settings["namesrvAddr"] == "" {
 		awaitRegistration(t, c.NameServers()[0])
 	}
 	return c

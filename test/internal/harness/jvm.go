@@ -78,7 +78,8 @@ type javaBuild struct {
 const archiveName = "classes.jsa"
 
 func (b *javaBuild) command(home string, args ...string) *exec.Cmd {
-	cmd := exec.Command(b.Java, slices.Concat(QuickJVM, b.ModuleFlags(), []string{"-XX:+UseSerialGC", "-Duser.home=" + home}, args)...)
+	cmd := exec.Command(b.Java,
+		slices.Concat(QuickJVM, b.ModuleFlags(), []string{"-XX:+UseSerialGC", "-Duser.home=" + home}, args)...)
 	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+b.Home)
 	return cmd
 }
@@ -115,7 +116,9 @@ func (b *javaBuild) compile(sources []string) error {
 	defer os.RemoveAll(work)
 	made := filepath.Join(work, "made")
 	jars, _ := filepath.Glob(filepath.Join(b.Home, "lib", "*.jar"))
-	javac := []string{"-m", "jdk.compiler/com.sun.tools.javac.Main", "-nowarn", "-encoding", "UTF-8", "-d", made, "-cp", strings.Join(jars, ":")}
+	javac := []string{
+		"-m", "jdk.compiler/com.sun.tools.javac.Main", "-nowarn", "-encoding", "UTF-8", "-d", made, "-cp", strings.Join(jars, ":"),
+	}
 	if err := run(b.command(work, append(javac, sources...)...)); err != nil {
 		return err
 	}

@@ -179,14 +179,17 @@ func (c *cell) createTopicAndGroup() {
 	}{{topic, "+message.type=" + c.kind.topicType, queues}, {protocol.PrefixRetry + consumerGroup, "", 1}} {
 		n := strconv.Itoa(created.queues)
 		c.operate(c.master, command(protocol.CodeUpdateAndCreateTopic, nil, "topic", created.name, "attributes", created.attributes,
-			"defaultTopic", protocol.TopicAutoCreate, "readQueueNums", n, "writeQueueNums", n, "perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false"))
-		c.awaitSuccess("the topic has a route", c.cluster.NameServer(), command(protocol.CodeGetRouteInfoByTopic, nil, "topic", created.name))
+			"defaultTopic", protocol.TopicAutoCreate, "readQueueNums", n, "writeQueueNums", n, "perm", "6", "topicFilterType",
+			"SINGLE_TAG", "order", "false"))
+		c.awaitSuccess("the topic has a route", c.cluster.NameServer(),
+			command(protocol.CodeGetRouteInfoByTopic, nil, "topic", created.name))
 		for _, b := range c.cluster.Brokers() {
 			c.awaitSuccess("each replica has the topic", b.Addr, command(protocol.CodeGetTopicConfig, nil, "topic", created.name))
 		}
 	}
 	for _, b := range c.cluster.Brokers() {
-		c.awaitSuccess("each replica has the group", b.Addr, command(protocol.CodeGetSubscriptionGroupConfig, nil, "group", consumerGroup))
+		c.awaitSuccess("each replica has the group", b.Addr,
+			command(protocol.CodeGetSubscriptionGroupConfig, nil, "group", consumerGroup))
 	}
 }
 

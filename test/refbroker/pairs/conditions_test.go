@@ -202,7 +202,8 @@ func (c *cell) checkACL() {
 	}
 	for _, code := range []protocol.RequestCode{protocol.CodePullMessage, protocol.CodePopMessage} {
 		_, err = c.invoke(from, addr, command(code, nil, "consumerGroup", consumerGroup, "topic", topic, "bname", brokerName))
-		c.wantRefusal("a read without the right Sub", err, protocol.RespNoPermission, "has no permission to access Group:"+consumerGroup)
+		c.wantRefusal("a read without the right Sub", err, protocol.RespNoPermission,
+			"has no permission to access Group:"+consumerGroup)
 	}
 	if !slices.ContainsFunc(c.log.denials(), func(reason string) bool { return strings.Contains(reason, "Group:"+consumerGroup) }) {
 		c.t.Error("the log does not show these denials, so it would not have shown others")

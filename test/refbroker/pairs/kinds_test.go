@@ -209,7 +209,8 @@ func testRequest(c *cell) error {
 	first := c.request(before, 1)
 	c.failOver()
 	second := c.request(after, 2)
-	c.awaitSuccess("the master knows the requester", c.master, command(protocol.CodeGetProducerConnectionList, nil, "producerGroup", producerGroup))
+	c.awaitSuccess("the master knows the requester", c.master,
+		command(protocol.CodeGetProducerConnectionList, nil, "producerGroup", producerGroup))
 	release := make(chan struct{})
 	letFirstReply := sync.OnceFunc(func() { close(release) })
 	c.consume(consumerOptions{Reply: true}, func(d delivery) bool {

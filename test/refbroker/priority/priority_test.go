@@ -210,7 +210,8 @@ func testDriver(b broker, d driver.Driver, topic string) {
 	var c driver.Consumer
 	harness.Eventually(t, func() (err error) {
 		c, err = d.NewConsumer(t.Context(), driver.ConsumerConfig{
-			Group: topic, Instance: "c-" + topic, Topic: topic, Tags: "*", Mode: driver.Pop, Threads: 1, PullBatch: 32, Invisible: time.Hour,
+			Group: topic, Instance: "c-" + topic, Topic: topic, Tags: "*", Mode: driver.Pop, Threads: 1, PullBatch: 32,
+			Invisible: time.Hour,
 			Handle: func(r *driver.Received) error {
 				received <- r.Priority
 				return nil
@@ -243,7 +244,8 @@ type broker struct {
 func (b broker) createTopic(topic, kind string, queues int32) {
 	harness.Must(b.t, b.CreateTopic(b.t.Context(), &protocol.CreateTopicRequestHeader{
 		Topic: topic, DefaultTopic: protocol.TopicAutoCreate, ReadQueueNums: queues, WriteQueueNums: queues,
-		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag, Attributes: protocol.Some("+message.type=" + kind),
+		Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag,
+		Attributes: protocol.Some("+message.type=" + kind),
 	}))
 }
 
@@ -261,9 +263,10 @@ func (b broker) send(topic string, queue int32, body, priority, shardingKey stri
 			properties = protocol.AppendProperty(properties, name, value)
 		}
 	}
-	resp, err := b.Do(b.t.Context(), &protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
-		ProducerGroup: "p", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, QueueID: queue, Properties: string(properties),
-	}})
+	resp, err := b.Do(b.t.Context(),
+		&protocol.Command{Code: protocol.CodeSendMessageV2, Body: []byte(body), Header: &protocol.SendMessageRequestHeader{
+			ProducerGroup: "p", Topic: topic, DefaultTopic: protocol.TopicAutoCreate, QueueID: queue, Properties: string(properties),
+		}})
 	harness.Must(b.t, err)
 	var h protocol.SendMessageResponseHeader
 	harness.Must(b.t, h.Decode(resp.Fields))

@@ -47,16 +47,22 @@ var (
 	singleKafka     = entrant{name: "Kafka", profile: "kafka-single"}
 	singleRabbitMQ  = entrant{name: "RabbitMQ classic", profile: "rabbitmq-single"}
 	singleArtemis   = entrant{name: "Artemis", profile: "artemis-single"}
-	singleActiveMQ  = entrant{"ActiveMQ", "activemq-single", "", []string{ // the defaults, which the profile changes for syncs and priorities
+	// the defaults, which the profile changes for syncs and priorities
+	singleActiveMQ = entrant{"ActiveMQ", "activemq-single", "", []string{
 		"broker.kahadb.concurrentStoreAndDispatchQueues=true", "broker.policy.prioritizedMessages=false",
 	}}
 )
 
-// More forms for the experiment everyday. Kafka's default linger trades latency for CPU time, so Kafka takes part with and without
-// it. RabbitMQ gets no routing to do, and acknowledgements at the interval at which the consumers of Kafka and RocketMQ commit.
+// More forms for the experiment everyday. Kafka's default linger trades latency for CPU time, so Kafka takes part with
+// and without it. RabbitMQ gets no routing to do, and acknowledgements at the interval at which the consumers of Kafka
+// and RocketMQ commit.
 var (
 	lingeringKafka = entrant{name: "Kafka with linger", profile: "kafka-single", set: []string{"client.linger=5ms"}}
-	fanoutRabbitMQ = entrant{name: "RabbitMQ classic", profile: "rabbitmq-single", set: []string{"client.exchange=fanout", "client.ackInterval=1s"}}
+	fanoutRabbitMQ = entrant{
+		name:    "RabbitMQ classic",
+		profile: "rabbitmq-single",
+		set:     []string{"client.exchange=fanout", "client.ackInterval=1s"},
+	}
 )
 
 // The replicated systems. They keep RocketMQ's default of minInSyncReplicas=1, because with 2 the outage would mostly be
@@ -150,7 +156,8 @@ var featureEntrants = []entrant{
 	{rocketmq, "java-single", "", []string{javaVersion}}, {rocketmq, "java-controller", "", []string{javaVersion}},
 	{name: refbroker, profile: "go-single"}, {name: refbroker, profile: "go-controller"},
 	singleKafka, {name: "Kafka", profile: "kafka-3"},
-	singleRabbitMQ, {name: "RabbitMQ quorum", profile: "rabbitmq-3"}, {"RabbitMQ stream", "rabbitmq-3", "", []string{"client.queueType=stream"}},
+	singleRabbitMQ, {name: "RabbitMQ quorum", profile: "rabbitmq-3"}, {"RabbitMQ stream", "rabbitmq-3", "",
+		[]string{"client.queueType=stream"}},
 	singleArtemis, {name: "Artemis", profile: "artemis-ha"}, singleActiveMQ,
 }
 
@@ -234,15 +241,23 @@ func runComparison(ctx context.Context, args []string, pages ...comparisonPage) 
 	flags.DurationVar(&j.length, "length", 30*time.Second, "of the measured phase of a run")
 	_ = flags.Parse(args) // exits after an error
 	j.only = strings.FieldsFunc(*only, func(r rune) bool { return r == ',' })
-	if flags.NArg() > 0 || j.rounds%2 != 1 || slices.ContainsFunc(j.only, func(p string) bool { return !slices.Contains(parts, p) }) {
-		return fmt.Errorf("want only flags, -only with names from %s, and an odd number of -rounds, so that each median is a measured value",
+	if flags.NArg() > 0 || j.rounds%2 != 1 || slices.ContainsFunc(j.only, func(p string) bool {
+		return !slices.Contains(parts, p)
+	}) {
+		return fmt.Errorf(
+			"want only flags, -only with names from %s, and an odd number of -rounds, so that each median is a measured value",
 			strings.Join(parts, ","))
 	}
 	node, err := filepath.Abs(*program)
 	if err != nil {
 		return err
 	}
-	j.options = runner.Options{NodeCommand: []string{node, "node"}, NodeSchema: cli.Schema{}, Download: true, Notice: func(i18n.Message) {}}
+	j.options = runner.Options{
+		NodeCommand: []string{node, "node"},
+		NodeSchema:  cli.Schema{},
+		Download:    true,
+		Notice:      func(i18n.Message) {},
+	}
 	measured, err := j.measure(ctx, pages[0])
 	if err != nil {
 		return err
@@ -304,7 +319,12 @@ func (j *comparisonJob) runRound(ctx context.Context, e experiment, entrants []e
 		seriesOf[job] = c.ensureSeries(e.name, en.name)
 		seriesOf[job].Length = j.length
 	}
-	for done, err := range runner.Series(ctx, jobs, runner.SeriesOptions{Repeat: 1, Resume: true, CoolDown: coolDown, Observer: progress{}}) {
+	for done, err := range runner.Series(ctx, jobs, runner.SeriesOptions{
+		Repeat:   1,
+		Resume:   true,
+		CoolDown: coolDown,
+		Observer: progress{},
+	}) {
 		if err := errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}

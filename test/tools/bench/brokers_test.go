@@ -92,7 +92,8 @@ func TestComparisonPage(t *testing.T) {
 
 	stored := comparison{Results: map[string]map[string]*series{"single": {rocketmq: {}}}}
 	javaPage.update(&stored, c)
-	if len(stored.Results["everyday"]) != 2 || len(stored.Results["single"]) != 1 || stored.Features != nil || len(c.Results["everyday"]) != 4 {
+	if len(stored.Results["everyday"]) != 2 || len(stored.Results["single"]) != 1 || stored.Features != nil ||
+		len(c.Results["everyday"]) != 4 {
 		t.Errorf("the update of the page about Java gives %+v", stored)
 	}
 	brokersPage.update(&c, stored)

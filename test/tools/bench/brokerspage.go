@@ -87,7 +87,8 @@ func (p comparisonPage) generate(repository fs.FS, c comparison) (map[string]str
 		return files, nil
 	}
 	readmes, err := replaceParts(repository, map[string]map[string]string{
-		"README.md": {p.name: readmeTable(all, englishReadme).Markdown()}, "README.zh-CN.md": {p.name: readmeTable(all, chineseReadme).Markdown()},
+		"README.md":       {p.name: readmeTable(all, englishReadme).Markdown()},
+		"README.zh-CN.md": {p.name: readmeTable(all, chineseReadme).Markdown()},
 	})
 	maps.Copy(files, readmes)
 	return files, err
@@ -216,7 +217,8 @@ func summarize(all []outcome) string {
 	if losses.Len() == 0 {
 		return b.String() + "\n**Where refbroker loses.** No system has a better median than refbroker in the results on this page.\n"
 	}
-	return b.String() + "\n**Where refbroker loses.** These are all results in which another system has a better median:\n\n" + losses.String()
+	return b.String() +
+		"\n**Where refbroker loses.** These are all results in which another system has a better median:\n\n" + losses.String()
 }
 
 // describeHeadline names the best system, and says whether its lead over the next one is more than noise.
@@ -269,7 +271,8 @@ func drawHeadlines(all []outcome) []byte {
 		}
 		panels = append(panels, panel)
 	}
-	return compare.BarsSVG("Medians. Shorter is better for times, and longer for rates. A system without a bar did not take part.", rows, panels)
+	return compare.BarsSVG("Medians. Shorter is better for times, and longer for rates. A system without a bar did not take part.",
+		rows, panels)
 }
 
 // describeCircumstances lists the versions and settings of the systems, and says when and where each experiment was measured.
@@ -304,7 +307,8 @@ type readmeWords struct {
 var (
 	englishReadme = readmeWords{[]string{"load", "RocketMQ", "refbroker", "ratio (95% confidence interval)"}, map[string]string{
 		"everyday": "1,000 messages a second: CPU time per message", "single": "single messages at full speed: delivered rate",
-		"batches": "batches of 64 at full speed: delivered rate", "failover": "a master is killed at 100 messages a second: outage for producers",
+		"batches":  "batches of 64 at full speed: delivered rate",
+		"failover": "a master is killed at 100 messages a second: outage for producers",
 	}}
 	chineseReadme = readmeWords{[]string{"负载", "RocketMQ", "refbroker", "比值（95% 置信区间）"}, map[string]string{
 		"everyday": "每秒 1,000 条：每条消息的 CPU 时间", "single": "单条全速发送：投递速率",

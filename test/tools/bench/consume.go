@@ -150,7 +150,9 @@ func (t *target) consume(ctx context.Context, cfg driver.ConsumerConfig, members
 }
 
 // measureOrders measures how fast a new group consumes all orders. consume returns the status of the receipts.
-func (t *target) measureOrders(ctx context.Context, messages int, consume func(group string, r *receipts) (int64, error)) (sample, error) {
+func (t *target) measureOrders(
+	ctx context.Context, messages int, consume func(group string, r *receipts) (int64, error),
+) (sample, error) {
 	group, err := t.newGroup(ctx, ordersTopic, 0)
 	if err != nil {
 		return sample{}, err
@@ -288,7 +290,8 @@ func filterLoop(cfg *driver.ConsumerConfig, queue int32) requestLoop {
 	}
 	count := func(resp *protocol.Command) (int64, error) {
 		if response.Decode(resp.Fields) != nil || response.NextBeginOffset <= header.QueueOffset {
-			return 0, fmt.Errorf("pull of queue %d from %d: the broker responded with %s %s", queue, header.QueueOffset, resp.Status, resp.Remark)
+			return 0, fmt.Errorf("pull of queue %d from %d: the broker responded with %s %s", queue, header.QueueOffset,
+				resp.Status, resp.Remark)
 		}
 		if err := protocol.DecodeMessages(resp.Body, addMatch); err != nil {
 			return 0, err

@@ -9,8 +9,8 @@ import (
 	"rmqbench/refbroker/remoting"
 )
 
-// forwarder is the limit for a producer and a consumer: it acknowledges a message and passes it to the next pull of its queue, and
-// stores nothing. It has refbroker's transport, and handles everything in the reader of the connection.
+// forwarder is the limit for a producer and a consumer: it acknowledges a message and passes it to the next pull of its
+// queue, and stores nothing. It has refbroker's transport, and handles everything in the reader of the connection.
 type forwarder struct {
 	mu     sync.Mutex
 	queues [benchQueues]struct {
@@ -56,7 +56,12 @@ func (f *forwarder) send(r *remoting.Request) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	q := &f.queues[h.QueueID]
-	q.records = protocol.AppendMessage(q.records, &protocol.Message{Topic: h.Topic, QueueID: h.QueueID, Properties: h.Properties, Body: r.Body})
+	q.records = protocol.AppendMessage(q.records, &protocol.Message{
+		Topic:      h.Topic,
+		QueueID:    h.QueueID,
+		Properties: h.Properties,
+		Body:       r.Body,
+	})
 	if q.held != nil {
 		q.held.Conn.Gather()
 		f.gathered = append(f.gathered, q.held.Conn)

@@ -57,7 +57,12 @@ func curveRows(c *curve, point func(x int) row, xs ...int) (rows []row) {
 
 // topicsPoint spreads the same sends over topics of one queue each.
 func topicsPoint(topics int) row {
-	return sendRow("", "8 × 32, topics: "+locale.Whole(float64(topics)), load{shape: shape{8, 32}, size: 1024, topics: topics, queues: 1}, goal{})
+	return sendRow("", "8 × 32, topics: "+locale.Whole(float64(topics)), load{
+		shape:  shape{8, 32},
+		size:   1024,
+		topics: topics,
+		queues: 1,
+	}, goal{})
 }
 
 // sizePoint has few sends in flight, because more of 4 MiB would wait until Java's broker rejects them.
@@ -79,7 +84,8 @@ func connectionsPoint(conns int) row {
 		if needed := uint64(conns + otherFiles); files.Cur < needed {
 			return sample{}, fmt.Errorf("a process may open %d files, and needs %d: raise the limit with ulimit -n", files.Cur, needed)
 		}
-		return t.measureLoops(ctx, int32(inFlight), func(int32) requestLoop { return rotatingSends(conns / inFlight) }, t.bench.duration)
+		return t.measureLoops(ctx, int32(inFlight), func(int32) requestLoop { return rotatingSends(conns / inFlight) },
+			t.bench.duration)
 	}
 	return r
 }

@@ -74,7 +74,9 @@ func (*grpcLimit) Heartbeat(context.Context, *v2.HeartbeatRequest) (*v2.Heartbea
 	return &v2.HeartbeatResponse{Status: grpcOK}, nil
 }
 
-func (*grpcLimit) NotifyClientTermination(context.Context, *v2.NotifyClientTerminationRequest) (*v2.NotifyClientTerminationResponse, error) {
+func (*grpcLimit) NotifyClientTermination(
+	context.Context, *v2.NotifyClientTerminationRequest,
+) (*v2.NotifyClientTerminationResponse, error) {
 	return &v2.NotifyClientTerminationResponse{Status: grpcOK}, nil
 }
 
@@ -117,7 +119,11 @@ func (l *grpcLimit) ReceiveMessage(r *v2.ReceiveMessageRequest, s v2.MessagingSe
 func (*grpcLimit) AckMessage(_ context.Context, r *v2.AckMessageRequest) (*v2.AckMessageResponse, error) {
 	response := &v2.AckMessageResponse{Status: grpcOK}
 	for _, e := range r.Entries {
-		response.Entries = append(response.Entries, &v2.AckMessageResultEntry{MessageId: e.MessageId, ReceiptHandle: e.ReceiptHandle, Status: grpcOK})
+		response.Entries = append(response.Entries, &v2.AckMessageResultEntry{
+			MessageId:     e.MessageId,
+			ReceiptHandle: e.ReceiptHandle,
+			Status:        grpcOK,
+		})
 	}
 	return response, nil
 }

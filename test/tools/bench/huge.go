@@ -31,8 +31,19 @@ var hugeStage = stage{
 		"maxTransferCountOnMessageInDisk": "32",    // as for cached messages; the default of 8 suits larger ones
 	},
 	rows: []row{
-		{name: "huge-drain", title: "huge backlog: drain at full speed, 8 queues", unit: perSecond, linux: true, measure: measureHugeBacklog},
-		{name: "huge-p99", title: "huge backlog: p99 of 5,000 sends/s during the drain at full speed", unit: micros, from: "huge-drain"},
+		{
+			name:    "huge-drain",
+			title:   "huge backlog: drain at full speed, 8 queues",
+			unit:    perSecond,
+			linux:   true,
+			measure: measureHugeBacklog,
+		},
+		{
+			name:  "huge-p99",
+			title: "huge backlog: p99 of 5,000 sends/s during the drain at full speed",
+			unit:  micros,
+			from:  "huge-drain",
+		},
 		{name: "huge-p99-before", title: "huge backlog: send p99 before there is one", unit: micros, from: "huge-drain"},
 		{
 			name:  "huge-p99-growth",

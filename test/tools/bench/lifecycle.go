@@ -22,7 +22,12 @@ var bootStage = stage{
 var recoveryStage = stage{
 	name:    "recovery",
 	prepare: prepareRecovery,
-	rows:    []row{{name: "recovery", title: "recovery after kill -9 of 1 GiB, start of the process to readable", unit: gigabytes, measure: measureRecovery}},
+	rows: []row{{
+		name:    "recovery",
+		title:   "recovery after kill -9 of 1 GiB, start of the process to readable",
+		unit:    gigabytes,
+		measure: measureRecovery,
+	}},
 }
 
 var millionStage = memoryStage("million", "1,000,000 messages", fillMillion)
@@ -81,7 +86,10 @@ func measureRecovery(ctx context.Context, t *target, _ int) (sample, error) {
 	if err != nil {
 		return sample{}, err
 	}
-	s := sample{Value: recoveryRate(took), Note: fmt.Sprintf("took %.2f s, and was ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds())}
+	s := sample{
+		Value: recoveryRate(took),
+		Note:  fmt.Sprintf("took %.2f s, and was ready after %.2f s", took.Seconds(), t.broker.Boot.Seconds()),
+	}
 	return s, t.kill()
 }
 

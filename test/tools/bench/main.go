@@ -77,12 +77,14 @@ func parse(args []string) options {
 	flags.StringVar(&o.rows, "rows", "", "which rows, names or patterns separated by commas (default: all but the long ones)")
 	flags.BoolVar(&o.list, "list", false, "list the rows and exit")
 	flags.IntVar(&o.rounds, "rounds", 5, "how often each broker is measured at each row; a ratio needs 5")
-	flags.DurationVar(&o.duration, "duration", 2*time.Second, "duration of one measurement, for rows that have no fixed amount of work")
+	flags.DurationVar(&o.duration, "duration", 2*time.Second,
+		"duration of one measurement, for rows that have no fixed amount of work")
 	flags.DurationVar(&o.warm, "warm", 10*time.Minute, "longest warm-up of a Java broker for one row")
 	java := flags.String("java", "5.3.3,5.5.0", "versions of the Java broker, separated by commas; empty: none")
 	flags.StringVar(&o.old, "old", "", "also measure the refbroker of this `commit`")
 	flags.BoolVar(&o.binary, "binary", false, "send binary headers instead of JSON")
-	flags.StringVar(&o.pprof, "pprof", "", "save the profiles of each measurement of refbroker in this `directory`; it costs some CPU time")
+	flags.StringVar(&o.pprof, "pprof", "",
+		"save the profiles of each measurement of refbroker in this `directory`; it costs some CPU time")
 	flags.StringVar(&o.dir, "dir", "", "directory for the brokers' data, on the disk to be measured (default: TMPDIR)")
 	flags.Int64Var(&o.huge, "huge", hugeMessages, "number of `messages` in the huge backlog")
 	_ = flags.Parse(args) // exits after an error

@@ -52,7 +52,9 @@ func (t *target) measureCPU(ctx context.Context, work func() (messages int64, er
 		return 0, err
 	}
 	if t.isProfiled() {
-		defer runner.ProfileNodes(ctx, t.cluster, filepath.Join(t.bench.pprof, t.label), func(m i18n.Message) { fmt.Fprintln(os.Stderr, m.Text) })()
+		defer runner.ProfileNodes(ctx, t.cluster, filepath.Join(t.bench.pprof, t.label), func(m i18n.Message) {
+			fmt.Fprintln(os.Stderr, m.Text)
+		})()
 	}
 	messages, err := work()
 	if err == nil && messages == 0 {

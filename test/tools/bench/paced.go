@@ -42,10 +42,22 @@ func pacedRows(rate int) []row {
 			return sample{}, err
 		}
 		percentile := func(p int) sample { return sample{Value: float64(latencies[len(latencies)*p/100]) / 1e3} }
-		return sample{Value: float64(cpu) / 1e3, derived: map[string]sample{name + "-p50": percentile(50), name + "-p99": percentile(99)}}, nil
+		return sample{
+			Value:   float64(cpu) / 1e3,
+			derived: map[string]sample{name + "-p50": percentile(50), name + "-p99": percentile(99)},
+		}, nil
 	}
 	return []row{
-		{name: name, title: title + "CPU per message", unit: micros, goal: goal{value: 2}, limited: true, linux: true, warm: true, measure: measure},
+		{
+			name:    name,
+			title:   title + "CPU per message",
+			unit:    micros,
+			goal:    goal{value: 2},
+			limited: true,
+			linux:   true,
+			warm:    true,
+			measure: measure,
+		},
 		{name: name + "-p50", title: title + "delivery p50", unit: micros, from: name},
 		{name: name + "-p99", title: title + "delivery p99", unit: micros, from: name},
 	}
@@ -84,7 +96,8 @@ func (t *target) measurePaced(ctx context.Context, rate, round int) (time.Durati
 	return cpu, latencies, nil
 }
 
-// sentAtOffset is where a body has the time of its send, in nanoseconds since the start of the measurement. Its number comes first.
+// sentAtOffset is where a body has the time of its send, in nanoseconds since the start of the measurement. Its number
+// comes first.
 const sentAtOffset = 4
 
 // maxPacedInFlight keeps a broker that falls behind, as a cold JVM does, from overflowing its queue of requests.
@@ -123,10 +136,15 @@ func (t *target) sendPaced(client *remoting.Client, r *receipts, start time.Time
 // pullSuspend is how long Java's client lets a broker hold a pull.
 const pullSuspend = 15 * time.Second
 
-// followQueue keeps a pull outstanding for the new messages of a queue of benchTopic, until r is over. It calls handle in the reader
-// of the client's connection, and passes later errors to r.
-func (t *target) followQueue(ctx context.Context, client *remoting.Client, queue int32, r *receipts, handle func(body []byte)) error {
-	end, err := admin.At(client, t.broker.Address).MaxOffset(ctx, &protocol.TopicQueueRequestHeader{Topic: benchTopic, QueueID: queue})
+// followQueue keeps a pull outstanding for the new messages of a queue of benchTopic, until r is over. It calls handle
+// in the reader of the client's connection, and passes later errors to r.
+func (t *target) followQueue(
+	ctx context.Context, client *remoting.Client, queue int32, r *receipts, handle func(body []byte),
+) error {
+	end, err := admin.At(client, t.broker.Address).MaxOffset(ctx, &protocol.TopicQueueRequestHeader{
+		Topic:   benchTopic,
+		QueueID: queue,
+	})
 	if err != nil {
 		return err
 	}
@@ -144,7 +162,8 @@ func (t *target) followQueue(ctx context.Context, client *remoting.Client, queue
 	var response protocol.PullMessageResponseHeader
 	var onResponse remoting.Callback
 	pull := func() error {
-		return client.GoTimeout(t.broker.Address, &protocol.Command{Code: protocol.CodePullMessage, Header: &header}, time.Minute, onResponse)
+		return client.GoTimeout(t.broker.Address, &protocol.Command{Code: protocol.CodePullMessage, Header: &header},
+			time.Minute, onResponse)
 	}
 	read := func(resp *protocol.Command) error {
 		if resp.Status == protocol.RespPullNotFound {

@@ -33,7 +33,8 @@ func (p pages) circumstances() string {
 	for _, s := range p.data {
 		all.merge(s.provenance)
 	}
-	return fmt.Sprintf("Measured on %s at commit %s.\nMachine: %s.\nJVM: %s.\nLength of a measurement: %s. Heap of a Java broker: %s.\n", formatDays(all.From, all.To),
+	return fmt.Sprintf("Measured on %s at commit %s.\nMachine: %s.\nJVM: %s.\n"+
+		"Length of a measurement: %s. Heap of a Java broker: %s.\n", formatDays(all.From, all.To),
 		p.distinct(", ", func(s stageRecord) string { return s.Commit }),
 		p.distinct("; ", func(s stageRecord) string { return strings.Join(s.Machines, ", ") }),
 		p.distinct(", ", func(s stageRecord) string { return s.JVM }),

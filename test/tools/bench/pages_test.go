@@ -68,20 +68,21 @@ func TestGenerate(t *testing.T) {
 		{name: "few", unit: perSecond, curve: topics, x: 1},
 		{name: "many", unit: perSecond, curve: topics, x: 10_000},
 	}}}
-	record := stageRecord{Commit: "0123abcd", JVM: "Some JVM", Heap: "5g", Duration: 2 * time.Second, Samples: map[string]map[string][]sample{
-		"async-256": {
-			goName: samplesOf(2, 300, 301, 302, 303, 304), "java-5.3.3": samplesOf(10, 90, 91, 92, 93, 94),
-			"java-5.5.0": samplesOf(8, 100, 101, 102, 103, 104),
-		},
-		"backlog-lag": {
-			goName:       append(samplesOf(0, 200, 201, 202, 203), sample{Value: 1, Invalid: true, Note: "late"}),
-			"java-5.3.3": samplesOf(0, 100, 101, 102, 103, 104),
-		},
-		"other": {goName: samplesOf(0, 7), "java-5.3.3": samplesOf(0, 9)},
-		"rss":   {goName: samplesOf(0, 70), "java-5.3.3": samplesOf(0, 9000)},
-		"few":   {goName: samplesOf(2, 1), "java-5.3.3": samplesOf(10, 1)},
-		"many":  {goName: samplesOf(5, 1), "java-5.3.3": samplesOf(15, 1)},
-	}}
+	record := stageRecord{Commit: "0123abcd", JVM: "Some JVM", Heap: "5g", Duration: 2 * time.Second,
+		Samples: map[string]map[string][]sample{
+			"async-256": {
+				goName: samplesOf(2, 300, 301, 302, 303, 304), "java-5.3.3": samplesOf(10, 90, 91, 92, 93, 94),
+				"java-5.5.0": samplesOf(8, 100, 101, 102, 103, 104),
+			},
+			"backlog-lag": {
+				goName:       append(samplesOf(0, 200, 201, 202, 203), sample{Value: 1, Invalid: true, Note: "late"}),
+				"java-5.3.3": samplesOf(0, 100, 101, 102, 103, 104),
+			},
+			"other": {goName: samplesOf(0, 7), "java-5.3.3": samplesOf(0, 9)},
+			"rss":   {goName: samplesOf(0, 70), "java-5.3.3": samplesOf(0, 9000)},
+			"few":   {goName: samplesOf(2, 1), "java-5.3.3": samplesOf(10, 1)},
+			"many":  {goName: samplesOf(5, 1), "java-5.3.3": samplesOf(15, 1)},
+		}}
 	record.addMeasurement(time.Date(2026, 1, 2, 3, 4, 0, 0, time.UTC), results.Environment{CPU: "Some CPU", Cores: 2})
 	stored := filepath.Join(t.TempDir(), "data.json")
 	if err := writeJSON(stored, dataset{"one": record}); err != nil {
@@ -97,7 +98,8 @@ func TestGenerate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantInOrder(t, files[benchmarksPage], "before\n", "| send | 302 msg/s | 92 msg/s | 102 msg/s | 2.96× (", "| … CPU per message | 2.0 µs |",
+	wantInOrder(t, files[benchmarksPage], "before\n", "| send | 302 msg/s | 92 msg/s | 102 msg/s | 2.96× (",
+		"| … CPU per message | 2.0 µs |",
 		"| highest lag | 202 | 102 |  | too few rounds (4) |", "| RSS | 70 MB | 9,000 MB |  |  |\n",
 		"Go has an invalid round, which is left out (late)", "(../images/growth-topics.svg)",
 		"| topics, 1 to 10,000 | 2 µs to 5 µs (2.50×) | 10 µs to 15 µs (1.50×) | 1 | at most 2×: MISSED |",
@@ -139,7 +141,9 @@ func TestDue(t *testing.T) {
 func TestInvalidWorkloadGivesNoResult(t *testing.T) {
 	t.Parallel()
 	wanted := []workloadResult{{row: "first", metric: "nodes.peakAnonBytes", scale: 2}, {row: "second", metric: "unknown"}}
-	r := &results.Record{Run: results.Run{Verdict: results.Verdict{Status: results.Valid}, Nodes: []results.Node{{PeakAnonBytes: 7}}}}
+	r := &results.Record{
+		Run: results.Run{Verdict: results.Verdict{Status: results.Valid}, Nodes: []results.Node{{PeakAnonBytes: 7}}},
+	}
 	if s := workloadSample(r, wanted); s.Invalid || s.Value != 14 || len(s.derived) != 1 || !s.derived["second"].Invalid {
 		t.Errorf("a valid run gives %+v", s)
 	}

@@ -65,7 +65,8 @@ var replicationStage = stage{
 		p.Nodes = slices.DeleteFunc(p.Nodes, func(n profiles.NodeSpec) bool { return strings.HasPrefix(n.Name, "broker-b") })
 	},
 	rows: []row{
-		pathRow("replication", "send, 8 × 32, SYNC_MASTER with one slave", perSecond, measureStored(load{shape: shape{8, 32}, size: 1024})),
+		pathRow("replication", "send, 8 × 32, SYNC_MASTER with one slave", perSecond,
+			measureStored(load{shape: shape{8, 32}, size: 1024})),
 	},
 }
 

@@ -57,7 +57,9 @@ func (t *target) probeSends(ctx context.Context, size int, work func() error) (s
 }
 
 // probePulls is probeSends during pulls, which last for length or, with length 0, until they end.
-func (t *target) probePulls(ctx context.Context, p pulls, length time.Duration) (sends sample, pulled closedloop.Result, err error) {
+func (t *target) probePulls(
+	ctx context.Context, p pulls, length time.Duration,
+) (sends sample, pulled closedloop.Result, err error) {
 	sends, err = t.probeSends(ctx, p.size, func() error {
 		loops, err := t.connectLoops(ctx, benchQueues, p.loop)
 		if err == nil {

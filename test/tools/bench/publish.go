@@ -25,12 +25,13 @@ type dataset map[string]stageRecord
 // stageRecord is one measurement of all rows of a stage.
 type stageRecord struct {
 	provenance
-	Commit   string                         `json:"commit"` // of refbroker and of this program
-	JVM      string                         `json:"jvm"`
-	Heap     string                         `json:"heap"`             // of each Java broker and proxy, unless a row sets it
-	Duration time.Duration                  `json:"durationNanos"`    // of one measurement
-	Remark   string                         `json:"remark,omitempty"` // a line that is added by hand when the method changes after the measurement
-	Samples  map[string]map[string][]sample `json:"samples"`          // by row and target, in the order of the rounds
+	Commit   string        `json:"commit"` // of refbroker and of this program
+	JVM      string        `json:"jvm"`
+	Heap     string        `json:"heap"`          // of each Java broker and proxy, unless a row sets it
+	Duration time.Duration `json:"durationNanos"` // of one measurement
+	// a line that is added by hand when the method changes after the measurement
+	Remark  string                         `json:"remark,omitempty"`
+	Samples map[string]map[string][]sample `json:"samples"` // by row and target, in the order of the rounds
 }
 
 // lines returns a line for each row of the stages. That of a row which was not measured has no samples.
@@ -146,7 +147,8 @@ func (d dataset) save(root string) error {
 // generate returns the content of each file that shows the data, by its name in the repository.
 func (d dataset) generate(repository fs.FS, all []stage) (map[string]string, error) {
 	p := pages{d, d.lines(all)}
-	files, err := replaceParts(repository, map[string]map[string]string{benchmarksPage: {"rows": p.rows(), "growth": p.growth(), "circumstances": p.circumstances()}})
+	files, err := replaceParts(repository,
+		map[string]map[string]string{benchmarksPage: {"rows": p.rows(), "growth": p.growth(), "circumstances": p.circumstances()}})
 	if err != nil {
 		return nil, err
 	}

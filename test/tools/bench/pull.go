@@ -17,7 +17,14 @@ var backlogStage = stage{
 	settings: map[string]string{"mappedFileSizeCommitLog": fmt.Sprint(64 << 20)},
 	prepare:  prepareBacklog,
 	rows: []row{
-		{name: "pull-cold", title: "pull of a cold backlog, 8 queues", unit: perSecond, goal: goal{value: 2}, linux: true, measure: pullCold},
+		{
+			name:    "pull-cold",
+			title:   "pull of a cold backlog, 8 queues",
+			unit:    perSecond,
+			goal:    goal{value: 2},
+			linux:   true,
+			measure: pullCold,
+		},
 		{name: "pull-warm", title: "pull of a warm backlog, 8 queues", unit: perSecond, warm: true, measure: pullWarm},
 		{name: "lookup", title: "lookup by key, 8 at once", unit: queries, warm: true, measure: measureLookup},
 	},
@@ -77,7 +84,8 @@ func pullCold(ctx context.Context, t *target, round int) (sample, error) {
 
 // pullWarm pulls the warm topic over and over.
 func pullWarm(ctx context.Context, t *target, _ int) (sample, error) {
-	return t.measureLoops(ctx, benchQueues, pulls{topic: warmTopic, size: backlogSize, to: warmMessages / benchQueues, repeat: true}.loop, t.bench.duration)
+	return t.measureLoops(ctx, benchQueues,
+		pulls{topic: warmTopic, size: backlogSize, to: warmMessages / benchQueues, repeat: true}.loop, t.bench.duration)
 }
 
 // pulls read the same range of each queue of a topic.

@@ -88,7 +88,9 @@ func (t *target) connectLoops(ctx context.Context, n int32, newLoop func(int32) 
 }
 
 // measureLoops connects n loops and measures them; see measureLoad.
-func (t *target) measureLoops(ctx context.Context, n int32, newLoop func(int32) requestLoop, length time.Duration) (sample, error) {
+func (t *target) measureLoops(
+	ctx context.Context, n int32, newLoop func(int32) requestLoop, length time.Duration,
+) (sample, error) {
 	loops, err := t.connectLoops(ctx, n, newLoop)
 	if err != nil {
 		return sample{}, err

@@ -181,7 +181,11 @@ func (t *target) sendEach(ctx context.Context, topic string, messages int, build
 
 // sendAll sends all messages of next over one connection with a window of sends in flight.
 func (t *target) sendAll(ctx context.Context, topic string, window int, next closedloop.NextMessage) error {
-	sender, err := closedloop.ConnectSenders(ctx, t.driver, driver.ProducerConfig{Group: "bench", Topic: topic, MaxInFlight: window}, 1, next)
+	sender, err := closedloop.ConnectSenders(ctx, t.driver, driver.ProducerConfig{
+		Group:       "bench",
+		Topic:       topic,
+		MaxInFlight: window,
+	}, 1, next)
 	if err == nil {
 		_, err = sender.Run(ctx, 0, 0)
 	}

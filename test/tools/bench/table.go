@@ -20,7 +20,9 @@ func heading(target string) string {
 // resultsTable has a row for each line, and below it one for each of the further metrics that the line has.
 func resultsTable(lines []line, further ...metric) compare.Table {
 	targets := targetNames(lines)
-	t := compare.Table{slices.Concat([]string{""}, mapSlice(targets, heading), []string{"lead over Java", "target", "over old Go", "Go / limit"})}
+	t := compare.Table{
+		slices.Concat([]string{""}, mapSlice(targets, heading), []string{"lead over Java", "target", "over old Go", "Go / limit"}),
+	}
 	for _, l := range lines {
 		for _, m := range append([]metric{valueMetric}, further...) {
 			r := result{l, m}
@@ -42,7 +44,9 @@ func resultsTable(lines []line, further ...metric) compare.Table {
 // growthTable has the CPU time per message at both ends of each curve and, if it should be flat, the largest rise.
 func growthTable(lines []line) compare.Table {
 	targets := targetNames(lines)
-	t := compare.Table{slices.Concat([]string{"CPU per message (largest rise)"}, mapSlice(targets, heading), []string{"rounds", "target"})}
+	t := compare.Table{
+		slices.Concat([]string{"CPU per message (largest rise)"}, mapSlice(targets, heading), []string{"rounds", "target"}),
+	}
 	for _, g := range growths(lines) {
 		title := fmt.Sprintf("%s, %s to %s", g.axis, locale.Whole(g.points[0].row.x), locale.Whole(g.points[len(g.points)-1].row.x))
 		factors := mapSlice(targets, func(target string) string {

@@ -40,7 +40,8 @@ func TestResultsTable(t *testing.T) {
 		{row{title: "lateness", unit: millis, goal: goal{value: 2}}, map[string][]sample{
 			goName: append(samplesOf(0, 20), invalid, invalid), "java-5.3.3": samplesOf(0, unbounded), "java-5.5.0": samplesOf(0, 10),
 		}},
-		{row{title: "memory", unit: megabytes, goal: goal{atMost: 200}}, map[string][]sample{goName: samplesOf(0, 201), "java-5.3.3": {invalid}}},
+		{row{title: "memory", unit: megabytes, goal: goal{atMost: 200}},
+			map[string][]sample{goName: samplesOf(0, 201), "java-5.3.3": {invalid}}},
 	}
 	const want = `|  | Go | old Go | Java 5.3.3 | Java 5.5.0 | lead over Java | target | over old Go | Go / limit |
 |:--|--:|--:|--:|--:|--:|--:|--:|--:|
@@ -52,7 +53,8 @@ func TestResultsTable(t *testing.T) {
 	if got := resultsTable(lines, cpuMetric, p99Metric).Markdown(); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
-	wantInOrder(t, notesList(lines), "- lateness: Go has an invalid round, which is left out (late)", "- memory: Java 5.3.3 has an invalid")
+	wantInOrder(t, notesList(lines), "- lateness: Go has an invalid round, which is left out (late)",
+		"- memory: Java 5.3.3 has an invalid")
 }
 
 func TestChoose(t *testing.T) {

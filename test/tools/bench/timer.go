@@ -22,7 +22,8 @@ const (
 // round due times up to a whole second, so spreading them over one would give the same burst, and add the rounding to the
 // lateness. The CPU time covers a message's whole life: send, scheduling, delivery and pull.
 //
-// How far ahead the due time must lie is learned from the previous measurement. A measurement for which that was too little is repeated.
+// How far ahead the due time must lie is learned from the previous measurement. A measurement for which that was too
+// little is repeated.
 func measureTimers(ctx context.Context, t *target, _ int) (s sample, err error) {
 	const attempts = 3
 	for range attempts {

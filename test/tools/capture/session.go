@@ -140,7 +140,8 @@ func (s *session) startNode(ctx context.Context, name, conf string) error {
 
 // java returns a Java process that encodes headers in the encoding of the session.
 func (s *session) java(ctx context.Context, dir string, options []string, args ...string) *exec.Cmd {
-	all := append([]string{"-Duser.home=" + dir, "-Drocketmq.serialize.type=" + s.encoding, "-Xms512m", "-Xmx1g"}, s.dist.ModuleFlags()...)
+	all := append([]string{"-Duser.home=" + dir, "-Drocketmq.serialize.type=" + s.encoding, "-Xms512m", "-Xmx1g"},
+		s.dist.ModuleFlags()...)
 	all = append(append(all, options...), "-cp", s.dist.Classpath)
 	cmd := exec.CommandContext(ctx, s.dist.Java, append(all, args...)...)
 	cmd.Dir = dir

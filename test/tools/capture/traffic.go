@@ -55,7 +55,8 @@ func (s *session) goAdmin(ctx context.Context) error {
 }
 
 func (s *session) goProduce(ctx context.Context) error {
-	p, err := rocketmq.NewProducer(producer.WithNameServer([]string{s.namesrv}), producer.WithGroupName("capture-go-producer"), producer.WithRetry(0))
+	p, err := rocketmq.NewProducer(producer.WithNameServer([]string{s.namesrv}),
+		producer.WithGroupName("capture-go-producer"), producer.WithRetry(0))
 	if err != nil {
 		return err
 	}
@@ -69,7 +70,9 @@ func (s *session) goProduce(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	message := primitive.NewMessage(goTopic, []byte(strings.Repeat("compress me ", 600))).WithTag("tag-é").WithKeys([]string{"k1", "k2"})
+	message := primitive.NewMessage(goTopic, []byte(strings.Repeat("compress me ", 600))).WithTag("tag-é").WithKeys([]string{
+		"k1", "k2",
+	})
 	message.WithShardingKey("shard").WithProperty("user", `quote " and \ and <`)
 	if _, err := p.SendSync(ctx, message); err != nil {
 		return err
@@ -134,7 +137,8 @@ func call(addr string, c *protocol.Command) (*protocol.Command, error) {
 
 // registered reports whether the name server knows the broker and its topics.
 func (s *session) registered() bool {
-	c, err := call(s.namesrv, request(protocol.CodeGetRouteInfoByTopic, protocol.Version, protocol.Fields{{Key: "topic", Value: "TBW102"}}))
+	c, err := call(s.namesrv,
+		request(protocol.CodeGetRouteInfoByTopic, protocol.Version, protocol.Fields{{Key: "topic", Value: "TBW102"}}))
 	return err == nil && c.Status == protocol.RespSuccess
 }
 

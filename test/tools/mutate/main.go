@@ -161,7 +161,8 @@ func compileMutants(packageDir, temp string) (binary string, all []mutation, err
 		return "", nil, err
 	}
 	binary = filepath.Join(temp, "tests")
-	if output, err := exec.Command("go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", binary, packageDir).CombinedOutput(); err != nil {
+	if output, err := exec.Command("go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", binary,
+		packageDir).CombinedOutput(); err != nil {
 		return "", nil, fmt.Errorf("compiling the mutants: %w\n%s", err, output)
 	}
 	return binary, all, nil

@@ -184,7 +184,10 @@ func (i *Inspector) Settings(ctx context.Context, role, address string) (map[str
 func (i *Inspector) Version(ctx context.Context, role, address string) (string, error) {
 	request := &protocol.Command{Code: protocol.CodeCheckClientConfig, Body: []byte("{}")}
 	if role == "namesrv" {
-		request = &protocol.Command{Code: protocol.CodeGetRouteInfoByTopic, Fields: protocol.Fields{{Key: "topic", Value: protocol.TopicAutoCreate}}}
+		request = &protocol.Command{
+			Code:   protocol.CodeGetRouteInfoByTopic,
+			Fields: protocol.Fields{{Key: "topic", Value: protocol.TopicAutoCreate}},
+		}
 	}
 	resp, err := i.client.Invoke(ctx, address, request)
 	if err != nil {

@@ -17,14 +17,15 @@ import (
 func TestAccess(t *testing.T) {
 	t.Parallel()
 	hush := protocol.NewSecret("hush")
-	f := startFakeCluster(t, remoting.ServerOptions{TLS: remoting.TLSEnforcing, Log: slog.New(slog.DiscardHandler)}, func(s *remoting.Server) {
-		s.Guard(func(r *remoting.Request) error {
-			if who, _ := r.Fields.Get(protocol.FieldAccessKey); who != "bench" || !r.SignedWith(hush) {
-				return errors.New("check signature failed.")
-			}
-			return nil
+	f := startFakeCluster(t, remoting.ServerOptions{TLS: remoting.TLSEnforcing, Log: slog.New(slog.DiscardHandler)},
+		func(s *remoting.Server) {
+			s.Guard(func(r *remoting.Request) error {
+				if who, _ := r.Fields.Get(protocol.FieldAccessKey); who != "bench" || !r.SignedWith(hush) {
+					return errors.New("check signature failed.")
+				}
+				return nil
+			})
 		})
-	})
 	f.addTopic("orders", 1)
 	opts := f.options()
 	admin := func() *Admin {
@@ -102,9 +103,13 @@ func TestAccessErrors(t *testing.T) {
 		{protocol.Command{Status: 16, Remark: "User:bench is not found."}, driver.ErrUnauthenticated},
 		{protocol.Command{Status: 16, Remark: "User:bench is disabled."}, driver.ErrUnauthenticated},
 		{protocol.Command{Status: 16, Remark: "check signature failed."}, driver.ErrUnauthenticated},
-		{protocol.Command{Status: 16, Remark: "User:bench has no permission to access Topic:a from 10.0.0.1, no matched policies."}, driver.ErrForbidden},
-		{protocol.Command{Status: 1, Remark: "org.apache.rocketmq.acl.common.AclException: Check signature failed for accessKey=bench, …"}, driver.ErrUnauthenticated},
-		{protocol.Command{Status: 1, Remark: "org.apache.rocketmq.acl.common.AclException: No default permission for topic=a, …"}, driver.ErrForbidden},
+		{protocol.Command{Status: 16, Remark: "User:bench has no permission to access Topic:a from 10.0.0.1, no matched policies."},
+			driver.ErrForbidden},
+		{protocol.Command{Status: 1,
+			Remark: "org.apache.rocketmq.acl.common.AclException: Check signature failed for accessKey=bench, …"},
+			driver.ErrUnauthenticated},
+		{protocol.Command{Status: 1, Remark: "org.apache.rocketmq.acl.common.AclException: No default permission for topic=a, …"},
+			driver.ErrForbidden},
 		{protocol.Command{Status: 16, Remark: "the broker[10.0.0.1] sending message is forbidden"}, nil},
 		{protocol.Command{Status: 17, Remark: "topic[check signature failed] not exist"}, nil},
 	} {

@@ -105,7 +105,9 @@ func (a *Admin) rewind(ctx context.Context, group, topic string, to driver.Place
 }
 
 // resetByTime resets all queues to a time, with one request for each broker.
-func (a *Admin) resetByTime(ctx context.Context, queues []routedQueue, group string, at time.Time, out map[driver.Queue]int64) error {
+func (a *Admin) resetByTime(
+	ctx context.Context, queues []routedQueue, group string, at time.Time, out map[driver.Queue]int64,
+) error {
 	requested := map[string]bool{}
 	for _, q := range queues {
 		if requested[q.Addr] {
@@ -234,7 +236,9 @@ func originalTopic(topic, group string) string {
 }
 
 // readQueue calls f for the messages of a queue within extent.
-func (a *Admin) readQueue(ctx context.Context, group string, q routedQueue, extent protocol.TopicOffset, f func(*driver.Received)) error {
+func (a *Admin) readQueue(
+	ctx context.Context, group string, q routedQueue, extent protocol.TopicOffset, f func(*driver.Received),
+) error {
 	for at := extent.MinOffset; at < extent.MaxOffset; {
 		header, resp, err := a.pull(ctx, group, q, at, defaultPullBatch)
 		if err != nil {
@@ -260,20 +264,23 @@ func (a *Admin) readQueue(ctx context.Context, group string, q routedQueue, exte
 }
 
 // pull requests up to n messages, without long polling or a commit. An empty response with a next offset is not an error.
-func (a *Admin) pull(ctx context.Context, group string, q routedQueue, at int64, n int32) (h protocol.PullMessageResponseHeader, _ *protocol.Command, _ error) {
+func (a *Admin) pull(
+	ctx context.Context, group string, q routedQueue, at int64, n int32,
+) (h protocol.PullMessageResponseHeader, _ *protocol.Command, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
-	resp, err := a.client.Invoke(ctx, q.Addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
-		ConsumerGroup:  cmp.Or(group, protocol.ToolsGroup),
-		Topic:          q.Topic,
-		QueueID:        q.QueueID,
-		QueueOffset:    at,
-		MaxMsgNums:     n,
-		SysFlag:        protocol.PullSubscription,
-		Subscription:   "*",
-		ExpressionType: protocol.ExpressionTag,
-		BrokerName:     q.BrokerName,
-	}})
+	resp, err := a.client.Invoke(ctx, q.Addr,
+		&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
+			ConsumerGroup:  cmp.Or(group, protocol.ToolsGroup),
+			Topic:          q.Topic,
+			QueueID:        q.QueueID,
+			QueueOffset:    at,
+			MaxMsgNums:     n,
+			SysFlag:        protocol.PullSubscription,
+			Subscription:   "*",
+			ExpressionType: protocol.ExpressionTag,
+			BrokerName:     q.BrokerName,
+		}})
 	if err == nil && !isPullResult(resp.Status) {
 		err = responseError(resp)
 	} else if err == nil {
@@ -376,7 +383,9 @@ func (a *Admin) readableOffset(ctx context.Context, addr string) (stored, readab
 		return 0, 0, err
 	}
 	confirmed := stored
-	for _, slave := range slices.DeleteFunc(status.HAConnectionInfo, func(s protocol.HAConnectionRuntimeInfo) bool { return !s.InSync }) {
+	for _, slave := range slices.DeleteFunc(status.HAConnectionInfo, func(s protocol.HAConnectionRuntimeInfo) bool {
+		return !s.InSync
+	}) {
 		confirmed = min(confirmed, slave.SlaveAckOffset)
 	}
 	return stored, confirmed - behind, nil

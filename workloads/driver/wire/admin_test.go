@@ -39,7 +39,8 @@ func TestRouteWithoutMaster(t *testing.T) {
 		r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.TopicRouteData{
 			BrokerDatas: []protocol.BrokerData{slave, other},
 			QueueDatas: []protocol.QueueData{
-				{BrokerName: slave.BrokerName, ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6}, {BrokerName: "broker-b", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6},
+				{BrokerName: slave.BrokerName, ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6}, {BrokerName: "broker-b",
+					ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6},
 			},
 		})})
 		return true
@@ -55,7 +56,9 @@ func TestRouteWithoutMaster(t *testing.T) {
 // A read-back that began before the broker had made its messages readable would make them seem lost.
 func TestMessagesAwaitsTheDispatch(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct{ behind, slaveAck int64 }{"the dispatcher is behind": {40, 100}, "a slave is behind": {0, 60}} {
+	for name, c := range map[string]struct{ behind, slaveAck int64 }{
+		"the dispatcher is behind": {40, 100}, "a slave is behind": {0, 60},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newFakeCluster(t)
@@ -106,7 +109,10 @@ func TestOneOfSeveralClusters(t *testing.T) {
 		r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{BrokerAddrTable: table})})
 		return true
 	})
-	for cluster, want := range map[string]string{"blue": "map[a:a:1 b:b:1]", "green": "map[c:c:1]", "": "several clusters, blue, green", "red": "no cluster red, only blue, green"} {
+	for cluster, want := range map[string]string{
+		"blue": "map[a:a:1 b:b:1]", "green": "map[c:c:1]", "": "several clusters, blue, green",
+		"red": "no cluster red, only blue, green",
+	} {
 		opts := f.options()
 		opts.Cluster = cluster
 		names, err := newNameServers(&opts)
@@ -139,7 +145,8 @@ func TestOnlineRewindNeedsServerSideReset(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = a.Close() })
-	if _, err := a.Rewind(t.Context(), "cg", "orders", driver.Place{Offset: 3}, true); err == nil || !strings.Contains(err.Error(), "useServerSideResetOffset=true") {
+	if _, err := a.Rewind(t.Context(), "cg", "orders", driver.Place{Offset: 3}, true); err == nil ||
+		!strings.Contains(err.Error(), "useServerSideResetOffset=true") {
 		t.Errorf("error %v", err)
 	}
 	if n := f.count(protocol.CodeInvokeBrokerToResetOffset); n != 0 {

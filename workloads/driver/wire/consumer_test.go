@@ -223,7 +223,8 @@ func TestFailedMessagesAreRetried(t *testing.T) {
 	fill(f, 100, "")
 	waitFor(t, "all received", func() bool { return b.member("one") == 100 })
 	// A request that times out on a stalled machine is repeated.
-	if n := f.count(protocol.CodeConsumerSendMsgBack); n < 10 || ((n > 10 || b.total() > 100) && time.Since(begun) < requestTimeout) {
+	if n := f.count(protocol.CodeConsumerSendMsgBack); n < 10 ||
+		((n > 10 || b.total() > 100) && time.Since(begun) < requestTimeout) {
 		t.Errorf("%d sent back, want 10", n)
 	}
 	closeWithin(t, c)
@@ -344,7 +345,9 @@ func TestNewMasterHasShorterLog(t *testing.T) {
 		if r.Code != protocol.CodePullMessage || number(r, "queueOffset") != 20 || moved.Swap(true) {
 			return false
 		}
-		r.Reply(&protocol.Command{Status: protocol.RespPullOffsetMoved, Header: &protocol.PullMessageResponseHeader{NextBeginOffset: 10, MaxOffset: 10}})
+		r.Reply(&protocol.Command{
+			Status: protocol.RespPullOffsetMoved, Header: &protocol.PullMessageResponseHeader{NextBeginOffset: 10, MaxOffset: 10},
+		})
 		return true
 	})
 	free := sync.OnceFunc(func() { close(release) })

@@ -34,9 +34,12 @@ func TestEnqueue(t *testing.T) {
 			t.Errorf("gathered: %+v", o.r)
 		}
 	}
-	for q, want := range []protocol.Message{{Properties: "WAIT\x01true\x02", BornTimestamp: 78}, {Properties: "KEYS\x01k\x02WAIT\x01true\x02", BornTimestamp: 77}} {
+	for q, want := range []protocol.Message{
+		{Properties: "WAIT\x01true\x02", BornTimestamp: 78}, {Properties: "KEYS\x01k\x02WAIT\x01true\x02", BornTimestamp: 77},
+	} {
 		for i, got := range topic.queues[q] {
-			if body := fmt.Sprint([]string{"alone ", "gathered "}[q], i); string(got.Body) != body || got.Properties != want.Properties || got.BornTimestamp != want.BornTimestamp {
+			if body := fmt.Sprint([]string{"alone ", "gathered "}[q], i); string(got.Body) != body ||
+				got.Properties != want.Properties || got.BornTimestamp != want.BornTimestamp {
 				t.Errorf("queue %d has %q with %q, born %d", q, got.Body, got.Properties, got.BornTimestamp)
 			}
 		}

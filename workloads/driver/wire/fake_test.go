@@ -176,14 +176,17 @@ func replyRoute(r *remoting.Request, masters map[string]string) {
 	var d protocol.TopicRouteData
 	for name, addr := range masters {
 		d.QueueDatas = append(d.QueueDatas, protocol.QueueData{BrokerName: name, ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6})
-		d.BrokerDatas = append(d.BrokerDatas, protocol.BrokerData{Cluster: "c", BrokerName: name, BrokerAddrs: map[int64]string{0: addr}})
+		d.BrokerDatas = append(d.BrokerDatas,
+			protocol.BrokerData{Cluster: "c", BrokerName: name, BrokerAddrs: map[int64]string{0: addr}})
 	}
 	r.Reply(&protocol.Command{Body: d.Marshal(false)})
 }
 
 func (f *fakeCluster) cluster(r *remoting.Request) {
 	r.Reply(&protocol.Command{Body: protocol.Marshal(&protocol.ClusterInfo{
-		BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": f.brokerData()}, ClusterAddrTable: map[string][]string{"c": {"broker-a"}},
+		BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": f.brokerData()}, ClusterAddrTable: map[string][]string{
+			"c": {"broker-a"},
+		},
 	})})
 }
 

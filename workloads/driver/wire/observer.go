@@ -213,7 +213,8 @@ func (o *Observer) Members(ctx context.Context, group, topic string) (all []stri
 	for _, q := range firstOfEachBroker(r.readable) {
 		ids, err := o.admin.Node(q.Addr).ConsumerIDs(ctx, group)
 		// Brokers and proxies report a group without members as an error, each in its own words.
-		if err != nil && (!protocol.IsResponseError(err, protocol.RespSystemError, protocol.RespConsumerNotOnline) || driver.IsSetupError(err)) {
+		if err != nil &&
+			(!protocol.IsResponseError(err, protocol.RespSystemError, protocol.RespConsumerNotOnline) || driver.IsSetupError(err)) {
 			return nil, err
 		}
 		all = append(all, ids...)
@@ -242,7 +243,9 @@ func (o *Observer) Commit(ctx context.Context, group, topic string, offsets map[
 }
 
 // Uncommitted implements driver.GroupClient.
-func (o *Observer) Uncommitted(ctx context.Context, group, topic string, from map[driver.Queue]int64, f func(*driver.Received)) error {
+func (o *Observer) Uncommitted(
+	ctx context.Context, group, topic string, from map[driver.Queue]int64, f func(*driver.Received),
+) error {
 	var mu sync.Mutex
 	return o.eachPosition(ctx, group, topic, func(q routedQueue, p driver.Position) error {
 		if at, ok := from[queueOf(q.MessageQueue)]; ok {

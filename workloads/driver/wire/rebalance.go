@@ -206,7 +206,9 @@ const stragglerTimeout = time.Second
 // fanOut calls f for all addresses at the same time, so that a frozen broker does not
 // delay the others, and returns the errors. left is the time that the others have once
 // one has succeeded.
-func fanOut(ctx context.Context, left time.Duration, addrs iter.Seq[string], f func(ctx context.Context, addr string) error) (failed []error) {
+func fanOut(
+	ctx context.Context, left time.Duration, addrs iter.Seq[string], f func(ctx context.Context, addr string) error,
+) (failed []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var mu sync.Mutex

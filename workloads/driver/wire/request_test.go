@@ -67,12 +67,16 @@ func TestRequests(t *testing.T) {
 			stored(r)
 		}, driver.Result{Outcome: driver.Acked, Broker: "broker-a", Offset: 3}},
 		{"not replied", func(_ *testing.T, r *remoting.Request, _ string) { stored(r) },
-			driver.Result{Outcome: driver.NoReply, Broker: "broker-a", Offset: 3, Remark: "the message was stored; nobody replied in time"}},
+			driver.Result{
+				Outcome: driver.NoReply, Broker: "broker-a", Offset: 3, Remark: "the message was stored; nobody replied in time",
+			}},
 		{"a reply to something else", func(t *testing.T, r *remoting.Request, _ string) {
 			conn := r.Conn
 			stored(r)
 			pushReply(t, conn, "other")
-		}, driver.Result{Outcome: driver.NoReply, Broker: "broker-a", Offset: 3, Remark: "the message was stored; nobody replied in time"}},
+		}, driver.Result{
+			Outcome: driver.NoReply, Broker: "broker-a", Offset: 3, Remark: "the message was stored; nobody replied in time",
+		}},
 		{"rejected", func(_ *testing.T, r *remoting.Request, _ string) { r.Error(2, "busy") },
 			driver.Result{Outcome: driver.Busy, Code: 2, Broker: "broker-a", Offset: -1, Remark: "busy"}},
 	} {

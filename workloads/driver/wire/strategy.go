@@ -196,15 +196,16 @@ func (p *puller) sendBack(m *protocol.Message) bool {
 func (c *consumer) sendBack(addr, broker string, m *protocol.Message, topic string, level int32) error {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	_, err := invoke(ctx, c.client, addr, protocol.NewRequest(protocol.CodeConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequestHeader{
-		Offset:            m.PhysicalOffset,
-		Group:             c.cfg.Group,
-		DelayLevel:        level,
-		OriginMsgID:       protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset),
-		OriginTopic:       topic,
-		MaxReconsumeTimes: protocol.Some(int32(c.cfg.MaxReconsume)),
-		BrokerName:        broker,
-	}))
+	_, err := invoke(ctx, c.client, addr,
+		protocol.NewRequest(protocol.CodeConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequestHeader{
+			Offset:            m.PhysicalOffset,
+			Group:             c.cfg.Group,
+			DelayLevel:        level,
+			OriginMsgID:       protocol.OffsetMsgID(m.StoreHost, m.PhysicalOffset),
+			OriginTopic:       topic,
+			MaxReconsumeTimes: protocol.Some(int32(c.cfg.MaxReconsume)),
+			BrokerName:        broker,
+		}))
 	return err
 }
 

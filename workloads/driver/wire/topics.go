@@ -64,7 +64,8 @@ func (n *nameServers) routes(ctx context.Context, topics []string) ([]*route, er
 }
 
 func (r *route) equal(other *route) bool {
-	return slices.Equal(r.writable, other.writable) && slices.Equal(r.readable, other.readable) && slices.Equal(r.brokers, other.brokers)
+	return slices.Equal(r.writable, other.writable) && slices.Equal(r.readable, other.readable) &&
+		slices.Equal(r.brokers, other.brokers)
 }
 
 // CreateTopic is CreateTopics for one topic.
@@ -74,7 +75,9 @@ func (a *Admin) CreateTopic(ctx context.Context, topic string, queues int, accep
 }
 
 // CreateTopics creates the topics that do not exist on every master, and waits until all of them are in the routes.
-func (a *Admin) CreateTopics(ctx context.Context, topics []string, queues int, accepts driver.MessageType) (created []string, err error) {
+func (a *Admin) CreateTopics(
+	ctx context.Context, topics []string, queues int, accepts driver.MessageType,
+) (created []string, err error) {
 	created = slices.Clone(topics)
 	err = driver.ForEach(ctx, len(topics), maxConcurrent, func(ctx context.Context, i int) error {
 		_, err := a.nameServers.route(ctx, topics[i])

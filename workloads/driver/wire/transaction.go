@@ -8,7 +8,9 @@ import (
 )
 
 // transactionFlags has the flag of each action in END_TRANSACTION; 0 if the action decides nothing.
-var transactionFlags = [...]int32{driver.TxCommit: protocol.SysFlagCommit, driver.TxRollback: protocol.SysFlagRollback, driver.TxUnknown: 0}
+var transactionFlags = [...]int32{
+	driver.TxCommit: protocol.SysFlagCommit, driver.TxRollback: protocol.SysFlagRollback, driver.TxUnknown: 0,
+}
 
 // appendTransaction appends the properties of a half message.
 func appendTransaction(b []byte, group string, check driver.TxAction) []byte {

@@ -18,7 +18,10 @@ type ended struct {
 }
 
 func endOf(r *remoting.Request) ended {
-	return ended{number(r, "commitOrRollback"), number(r, "tranStateTableOffset"), number(r, "commitLogOffset"), get(r, "fromTransactionCheck"), get(r, "transactionId")}
+	return ended{
+		number(r, "commitOrRollback"), number(r, "tranStateTableOffset"), number(r, "commitLogOffset"), get(r,
+			"fromTransactionCheck"), get(r, "transactionId"),
+	}
 }
 
 // halfCluster responds to half messages with code, and to END_TRANSACTION with endCode.
@@ -77,7 +80,8 @@ func TestTransactionOutcomes(t *testing.T) {
 				if len(ends) != 0 {
 					t.Errorf("the broker was told %+v", <-ends)
 				}
-			} else if e := await(t, ends); e.flag != c.flag || e.queueOffset != 7 || e.logOffset != 700 || e.fromCheck != "false" || len(e.id) != protocol.UniqKeyLen {
+			} else if e := await(t, ends); e.flag != c.flag || e.queueOffset != 7 || e.logOffset != 700 ||
+				e.fromCheck != "false" || len(e.id) != protocol.UniqKeyLen {
 				t.Errorf("the broker was told %+v", e)
 			}
 		})
@@ -99,8 +103,11 @@ func TestTransactionCheck(t *testing.T) {
 	})
 	newProducer(t, open(t, f), testTimeout)
 	conn := await(t, conns)
-	for _, check := range []struct{ group, action string }{{"other", "commit"}, {"pg", "unknown"}, {"pg", ""}, {"pg", "rollback"}, {"pg", "commit"}} {
-		props := "PGROUP\x01" + check.group + "\x02UNIQ_KEY\x01" + strings.Repeat("A", 32) + "\x02" + driver.CheckProperty + "\x01" + check.action + "\x02"
+	for _, check := range []struct{ group, action string }{
+		{"other", "commit"}, {"pg", "unknown"}, {"pg", ""}, {"pg", "rollback"}, {"pg", "commit"},
+	} {
+		props := "PGROUP\x01" + check.group + "\x02UNIQ_KEY\x01" + strings.Repeat("A",
+			32) + "\x02" + driver.CheckProperty + "\x01" + check.action + "\x02"
 		err := conn.Oneway(&protocol.Command{
 			Code: protocol.CodeCheckTransactionState,
 			Fields: protocol.Fields{intField("tranStateTableOffset", 5), intField("commitLogOffset", 500),

@@ -95,7 +95,11 @@ func TestNewMasterGetsTheOffset(t *testing.T) {
 // messages that they have processed.
 func TestIdleMeansProcessed(t *testing.T) {
 	t.Parallel()
-	c := &consumer{cfg: driver.ConsumerConfig{Group: "cg"}, topics: []string{"orders"}, ctx: t.Context(), strategy: consumeStrategy{prefetch: true}}
+	c := &consumer{
+		cfg: driver.ConsumerConfig{Group: "cg"}, topics: []string{"orders"}, ctx: t.Context(), strategy: consumeStrategy{
+			prefetch: true,
+		},
+	}
 	for round := range int64(3000) {
 		p := newPuller(c, routedQueue{MessageQueue: protocol.MessageQueue{Topic: "orders"}})
 		b := &pullBatch{p: p, msgs: make([]protocol.Message, 1), next: round + 1}

@@ -92,7 +92,9 @@ func TestSendSpreadsOverQueues(t *testing.T) {
 	topic := f.addTopic("orders", 4)
 	p, done := newProducer(t, open(t, f), testTimeout)
 	for i := range 8 {
-		p.Send(&driver.Message{Topic: "orders", Tag: "paid", Key: "k1", Body: []byte(fmt.Sprint(i)), Queue: -1, Called: time.UnixMilli(77)})
+		p.Send(&driver.Message{
+			Topic: "orders", Tag: "paid", Key: "k1", Body: []byte(fmt.Sprint(i)), Queue: -1, Called: time.UnixMilli(77),
+		})
 	}
 	p.Send(&driver.Message{Topic: "orders", Body: []byte("x"), Queue: 6})
 	var offsets []int64
@@ -217,7 +219,9 @@ func TestFailureLooksUpTheRoute(t *testing.T) {
 // TestRejectionLooksUpTheRoute: after any rejection, another broker may be master.
 func TestRejectionLooksUpTheRoute(t *testing.T) {
 	t.Parallel()
-	for code, want := range map[protocol.ResponseCode]int{protocol.RespSuccess: 0, protocol.RespSystemBusy: 1, protocol.RespServiceNotAvailable: 1} {
+	for code, want := range map[protocol.ResponseCode]int{
+		protocol.RespSuccess: 0, protocol.RespSystemBusy: 1, protocol.RespServiceNotAvailable: 1,
+	} {
 		p := &producer{needRoute: make(chan struct{}, 1)}
 		c := &sendCall{p: p, m: &driver.Message{}, to: writeQueue{master: &master{}}}
 		c.result(&protocol.Command{Status: code}, &protocol.SendMessageResponseHeader{}, nil)
@@ -306,7 +310,8 @@ func TestNewProducerErrors(t *testing.T) {
 		t.Error("an address without port was no error")
 	}
 	f := newFakeCluster(t)
-	if _, err := open(t, f).NewProducer(t.Context(), driver.ProducerConfig{Topic: "missing"}); !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
+	if _, err := open(t, f).NewProducer(t.Context(),
+		driver.ProducerConfig{Topic: "missing"}); !protocol.IsResponseError(err, protocol.RespTopicNotExist) {
 		t.Errorf("error %v, want TOPIC_NOT_EXIST", err)
 	}
 }

@@ -27,7 +27,9 @@ func TestBatcher(t *testing.T) {
 		{"size", 1, workloads.AutoBatch{Linger: 10 * ms, Bytes: 25, Messages: 100},
 			[]string{"2ms 0:2ms 1:1ms 2:0s", "13ms 3:10ms", "50ms 4:10ms", "99.999999ms 5:4.999999ms", "110ms 6:10ms"}},
 		{"count, for each producer", 2, workloads.AutoBatch{Linger: time.Second, Bytes: 1000, Messages: 2},
-			[]string{"2ms 0:2ms 2:0s", "3ms 1:2ms 3:0s", "99.999999ms 4:59.999999ms", "99.999999ms 5:4.999999ms", "199.999999ms 6:99.999999ms"}},
+			[]string{
+				"2ms 0:2ms 2:0s", "3ms 1:2ms 3:0s", "99.999999ms 4:59.999999ms", "99.999999ms 5:4.999999ms", "199.999999ms 6:99.999999ms",
+			}},
 	} {
 		var got []string
 		b := NewBatcher(NewSchedule(plan, 0), c.limits, c.producers, tenBytes)

@@ -59,7 +59,8 @@ func TestConstantCounts(t *testing.T) {
 	t.Parallel()
 	step := phaseOf(4*time.Second, workloads.Constant, workloads.RatePoint{PerSecond: 100},
 		workloads.RatePoint{At: time.Second, PerSecond: 100}, workloads.RatePoint{At: time.Second, PerSecond: 400})
-	late := phaseOf(2*time.Second, workloads.Constant, workloads.RatePoint{At: time.Second, PerSecond: 10}, workloads.RatePoint{At: 2 * time.Second, PerSecond: 30})
+	late := phaseOf(2*time.Second, workloads.Constant, workloads.RatePoint{At: time.Second, PerSecond: 10},
+		workloads.RatePoint{At: 2 * time.Second, PerSecond: 30})
 	drain := flat(time.Second, 100)
 	drain.Drain = true
 	for _, c := range []struct {
@@ -73,8 +74,11 @@ func TestConstantCounts(t *testing.T) {
 		{"ramp down to nothing", []workloads.Phase{ramp(10*time.Second, workloads.Constant, 200, 0)}, []int{1000}},
 		{"step", []workloads.Phase{step}, []int{1300}},
 		{"first rate holds before its point", []workloads.Phase{late}, []int{30}},
-		{"remainder goes to the next phase", []workloads.Phase{flat(time.Second, 2.5), flat(time.Second, 2.5), flat(time.Second, 2.5)}, []int{3, 2, 3}},
-		{"slower than once a phase", []workloads.Phase{flat(time.Second, .25), flat(time.Second, .25), flat(time.Second, .25), flat(time.Second, .25), flat(time.Second, .25)}, []int{1, 0, 0, 0, 1}},
+		{"remainder goes to the next phase",
+			[]workloads.Phase{flat(time.Second, 2.5), flat(time.Second, 2.5), flat(time.Second, 2.5)}, []int{3, 2, 3}},
+		{"slower than once a phase",
+			[]workloads.Phase{flat(time.Second, .25), flat(time.Second, .25), flat(time.Second, .25), flat(time.Second, .25),
+				flat(time.Second, .25)}, []int{1, 0, 0, 0, 1}},
 		{"silence in between", []workloads.Phase{flat(time.Second, 10), silence(time.Second), flat(time.Second, 10)}, []int{10, 0, 10}},
 		{"zero rate", []workloads.Phase{flat(time.Second, 0), flat(time.Second, 5)}, []int{0, 5}},
 		{"nothing at all", []workloads.Phase{silence(time.Second)}, []int{0}},
@@ -156,13 +160,15 @@ func TestConstantTimesAgainstIntegration(t *testing.T) {
 	t.Parallel()
 	const length = 10 * time.Second
 	for name, points := range map[string][]workloads.RatePoint{
-		"up":     {{PerSecond: 20}, {At: length, PerSecond: 300}},
-		"down":   {{PerSecond: 300}, {At: length, PerSecond: 0}},
-		"step":   {{PerSecond: 50}, {At: 5 * time.Second, PerSecond: 50}, {At: 5 * time.Second, PerSecond: 200}},
-		"zigzag": {{PerSecond: 0}, {At: 2 * time.Second, PerSecond: 200}, {At: 3 * time.Second, PerSecond: 10}, {At: 7 * time.Second, PerSecond: 10}, {At: length, PerSecond: 150}},
+		"up":   {{PerSecond: 20}, {At: length, PerSecond: 300}},
+		"down": {{PerSecond: 300}, {At: length, PerSecond: 0}},
+		"step": {{PerSecond: 50}, {At: 5 * time.Second, PerSecond: 50}, {At: 5 * time.Second, PerSecond: 200}},
+		"zigzag": {{PerSecond: 0}, {At: 2 * time.Second, PerSecond: 200}, {At: 3 * time.Second, PerSecond: 10},
+			{At: 7 * time.Second, PerSecond: 10}, {At: length, PerSecond: 150}},
 		"bursts": bursts(length, time.Second, 200*time.Millisecond, 20, 600),
 		"sine":   sine(length, 200, 150, 40),
-		"pause":  {{PerSecond: 100}, {At: 3 * time.Second, PerSecond: 100}, {At: 3 * time.Second}, {At: 6 * time.Second}, {At: 6 * time.Second, PerSecond: 100}},
+		"pause": {{PerSecond: 100}, {At: 3 * time.Second, PerSecond: 100}, {At: 3 * time.Second}, {At: 6 * time.Second},
+			{At: 6 * time.Second, PerSecond: 100}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -184,7 +190,8 @@ func TestConstantTimesAgainstIntegration(t *testing.T) {
 func bursts(length, period, part time.Duration, low, high float64) (points []workloads.RatePoint) {
 	for at := time.Duration(0); at < length; at += period {
 		points = append(points, []workloads.RatePoint{
-			{At: at, PerSecond: high}, {At: at + part, PerSecond: high}, {At: at + part, PerSecond: low}, {At: at + period, PerSecond: low},
+			{At: at, PerSecond: high}, {At: at + part, PerSecond: high}, {At: at + part, PerSecond: low}, {At: at + period,
+				PerSecond: low},
 		}...)
 	}
 	return points
@@ -194,7 +201,8 @@ func bursts(length, period, part time.Duration, low, high float64) (points []wor
 func sine(length time.Duration, mean, swing float64, pieces int) (points []workloads.RatePoint) {
 	for i := range pieces + 1 {
 		x := float64(i) / float64(pieces)
-		points = append(points, workloads.RatePoint{At: time.Duration(x * float64(length)), PerSecond: mean + swing*math.Sin(2*math.Pi*x)})
+		points = append(points,
+			workloads.RatePoint{At: time.Duration(x * float64(length)), PerSecond: mean + swing*math.Sin(2*math.Pi*x)})
 	}
 	return points
 }
@@ -358,7 +366,8 @@ func TestPoissonSeeds(t *testing.T) {
 func TestScheduleIsPinned(t *testing.T) {
 	t.Parallel()
 	var got []time.Duration
-	for _, a := range arrivalsOf(planOf(3, ramp(time.Second, workloads.Poisson, 2, 8), ramp(time.Second, workloads.Constant, 1, 9))) {
+	for _, a := range arrivalsOf(planOf(3, ramp(time.Second, workloads.Poisson, 2, 8),
+		ramp(time.Second, workloads.Constant, 1, 9))) {
 		got = append(got, a.At)
 	}
 	want := []time.Duration{

@@ -24,10 +24,12 @@ func closedLoop(length time.Duration) workloads.Phase {
 // and those after the end of the phase are left out.
 func TestTraceIsExact(t *testing.T) {
 	t.Parallel()
-	plan := planOf(1, flat(time.Second, 2.5), trace(time.Second, 0, 3, 3, 999_999_999, time.Second, 2*time.Second), flat(time.Second, 2))
+	plan := planOf(1, flat(time.Second, 2.5), trace(time.Second, 0, 3, 3, 999_999_999, time.Second, 2*time.Second),
+		flat(time.Second, 2))
 	want := []Arrival{
 		{0, 0, 1, 0, 0, nil}, {1, 1, 1, 400 * time.Millisecond, 0, nil}, {2, 2, 1, 800 * time.Millisecond, 0, nil},
-		{3, 3, 1, time.Second, 1, nil}, {4, 4, 1, time.Second + 3, 1, nil}, {5, 5, 1, time.Second + 3, 1, nil}, {6, 6, 1, 2*time.Second - 1, 1, nil},
+		{3, 3, 1, time.Second, 1, nil}, {4, 4, 1, time.Second + 3, 1, nil}, {5, 5, 1, time.Second + 3, 1, nil}, {6, 6, 1,
+			2*time.Second - 1, 1, nil},
 		{7, 7, 1, 2*time.Second + 250*time.Millisecond, 2, nil}, {8, 8, 1, 2*time.Second + 750*time.Millisecond, 2, nil},
 	}
 	if diff := cmp.Diff(want, arrivalsOf(plan)); diff != "" {
@@ -39,7 +41,8 @@ func TestTraceIsExact(t *testing.T) {
 // demand is lost or gained where phases do not divide by the batch.
 func TestBatches(t *testing.T) {
 	t.Parallel()
-	plan := planOf(1, flat(time.Second, 10), flat(time.Second, 10), closedLoop(time.Second), trace(time.Second, 5, 6), flat(time.Second, 10))
+	plan := planOf(1, flat(time.Second, 10), flat(time.Second, 10), closedLoop(time.Second), trace(time.Second, 5, 6),
+		flat(time.Second, 10))
 	plan.Producers[0].Batch = 4
 	all := arrivalsOf(plan)
 	messages := make([]int, 5)

@@ -58,7 +58,8 @@ func (p *phaseEvidence) newSendPath(o results.Operation) *sendPath {
 	s.network = min(s.measureLink(), o.Latency.Mean-s.generator)
 	s.inside = o.Latency.Mean - s.generator - s.network
 
-	// Other systems give messages the producer's time. Truncation lowers the fastest store time by a millisecond, and the mean by half.
+	// Other systems give messages the producer's time. Truncation lowers the fastest store time by a millisecond, and the
+	// mean by half.
 	waited := ratio(s.received.UntilStored, s.received.Stored) - millisecond/2 - s.generator
 	clockMoved := waited > 2*s.inside && o.Failures() == 0
 	s.isDivided = p.run.Profile.System == "" && s.received.Stored > 0 && s.inside >= minDivisible && !clockMoved
@@ -105,7 +106,8 @@ func (s *sendPath) mayWaitForSlave() bool {
 func (s *sendPath) breakdown() results.Breakdown {
 	var anywhere []results.Stage // these stages may have a share in the time on either side of the store timestamp
 	after := []results.Stage{results.StageStore}
-	if s.phase.pacerLateness() >= minDelay || (s.phase.isMachineBusy() && s.inside >= minDivisible) { // such a generator also reads responses late
+	// such a generator also reads responses late
+	if s.phase.pacerLateness() >= minDelay || (s.phase.isMachineBusy() && s.inside >= minDivisible) {
 		anywhere = append(anywhere, results.StageGenerator)
 	}
 	if s.network == 0 || s.isLossy() {
@@ -117,7 +119,11 @@ func (s *sendPath) breakdown() results.Breakdown {
 	if s.mayWaitForSlave() {
 		after = append(after, results.StageReplication)
 	}
-	b := results.Breakdown{Phase: s.phase.Name, Broker: s.name, Send: []results.LatencyPart{part(s.generator, results.StageGenerator)}}
+	b := results.Breakdown{
+		Phase:  s.phase.Name,
+		Broker: s.name,
+		Send:   []results.LatencyPart{part(s.generator, results.StageGenerator)},
+	}
 	if s.network > 0 {
 		b.Send = append(b.Send, part(s.network, results.StageNetwork))
 	}

@@ -184,7 +184,8 @@ func (b *brokerReview) checkAfterStore() {
 			i18n.Sprintf("check its slaves with mqadmin haStatus"))
 	case (slave && !disk) || b.failsWith("FLUSH_SLAVE_TIMEOUT"):
 		b.report(b.storeTime(), results.CauseReplication, i18n.Sprintf("replication to its slave is slow"),
-			i18n.Sprintf("a stored message waits %s for the slave", delay).And(network).And(b.settings.cite("brokerRole", "inSyncReplicas")),
+			i18n.Sprintf("a stored message waits %s for the slave", delay).And(network).And(b.settings.cite("brokerRole",
+				"inSyncReplicas")),
 			i18n.Sprintf("check the link between master and slave; a compare with brokerRole=ASYNC_MASTER would confirm it"))
 		if len(b.slaves) == 1 {
 			b.found[len(b.found)-1].Part = b.slaves[0].Name
@@ -213,7 +214,8 @@ func (b *brokerReview) checkBeforeStore() {
 	case b.isRejectedWith("[TIMEOUT_CLEAN_QUEUE]", "[OVERLOAD]") && notable,
 		notable && millisecond*stats[results.StatSendQueueWait].value() >= b.queueTime()/5:
 		b.report(b.queueTime(), results.CauseSendThreads, i18n.Sprintf("its send threads are all busy"),
-			i18n.Sprintf("sends wait %s in its queue, while trivial requests take %s", delay, i18n.Micros(b.master.roundTrips.above(0).value())).
+			i18n.Sprintf("sends wait %s in its queue, while trivial requests take %s", delay,
+				i18n.Micros(b.master.roundTrips.above(0).value())).
 				And(b.settings.cite("sendMessageThreadPoolNums", "asyncSendEnable")),
 			i18n.Sprintf("compare with a higher sendMessageThreadPoolNums, or add brokers"))
 	}

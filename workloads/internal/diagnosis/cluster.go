@@ -26,7 +26,10 @@ func (p *phaseEvidence) clusterFindings(paths []*sendPath) []candidate {
 	proxies := p.proxyFindings()
 	all := []candidate(nil)
 	for _, s := range paths {
-		b := &brokerReview{sendPath: s, peers: slices.DeleteFunc(slices.Clone(paths), func(o *sendPath) bool { return o == s || o.sends.Count == 0 })}
+		b := &brokerReview{
+			sendPath: s,
+			peers:    slices.DeleteFunc(slices.Clone(paths), func(o *sendPath) bool { return o == s || o.sends.Count == 0 }),
+		}
 		for _, c := range proxies {
 			b.explained = max(b.explained, ratio(c.impact, float64(p.sends.Planned)))
 		}
@@ -91,7 +94,8 @@ func (p *phaseEvidence) proxyFindings() (all []candidate) {
 	for _, n := range proxies {
 		trip := n.roundTrips.above(0).value()
 		limit := minCommonDelay
-		evidence := i18n.Sprintf("a trivial request to it takes %s, and a send %s", i18n.Micros(trip), i18n.Micros(p.sends.Latency.Mean))
+		evidence := i18n.Sprintf("a trivial request to it takes %s, and a send %s", i18n.Micros(trip),
+			i18n.Micros(p.sends.Latency.Mean))
 		if direct != nil {
 			limit = max(2*minDelay, peerFactor*slices.Min(direct))
 			evidence = evidence.And(i18n.Sprintf("one to a broker takes %s", i18n.Micros(slices.Min(direct))))

@@ -29,7 +29,12 @@ type groupLoad struct {
 
 func (p *phaseEvidence) consumerFindings() (all []candidate) {
 	for _, name := range sortedKeys(p.groups) {
-		g := &groupLoad{GroupTopology: p.groups[name], phase: p, members: map[int]results.DeliveryTimes{}, queues: map[string]results.DeliveryTimes{}}
+		g := &groupLoad{
+			GroupTopology: p.groups[name],
+			phase:         p,
+			members:       map[int]results.DeliveryTimes{},
+			queues:        map[string]results.DeliveryTimes{},
+		}
 		for key, t := range p.deliveries {
 			if key.group != name {
 				continue
@@ -126,7 +131,9 @@ func (g *groupLoad) explain() (f results.Finding, ok bool) {
 }
 
 // highest returns the first entry with the highest value, or zero values if there is none.
-func highest[K cmp.Ordered](all map[K]results.DeliveryTimes, value func(results.DeliveryTimes) int64) (key K, _ results.DeliveryTimes) {
+func highest[K cmp.Ordered](
+	all map[K]results.DeliveryTimes, value func(results.DeliveryTimes) int64,
+) (key K, _ results.DeliveryTimes) {
 	if len(all) > 0 {
 		key = slices.MaxFunc(sortedKeys(all), func(a, b K) int { return cmp.Compare(value(all[a]), value(all[b])) })
 	}

@@ -62,9 +62,11 @@ func Of(rec *results.Record) (d results.Diagnosis) {
 func (r *runEvidence) limitation() i18n.Message {
 	switch {
 	case r.Profile.System != "":
-		return i18n.Sprintf("only the clients' side was observed, because brokers are sampled only for RocketMQ; the system's own metrics show more")
+		return i18n.Sprintf(
+			"only the clients' side was observed, because brokers are sampled only for RocketMQ; the system's own metrics show more")
 	case !r.reachesBrokers:
-		return i18n.Sprintf("no broker could be sampled; --namesrv and a direct route to the brokers would tell them from the proxy and the network")
+		return i18n.Sprintf(
+			"no broker could be sampled; --namesrv and a direct route to the brokers would tell them from the proxy and the network")
 	case !r.hasStats:
 		return i18n.Sprintf("the brokers' statistics were not read; an account with admin rights, without provision=false, " +
 			"would tell the disk from replication and show the thread pools")

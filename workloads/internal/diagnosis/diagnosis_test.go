@@ -34,7 +34,9 @@ type brokerModel struct {
 }
 
 func (m *model) record(t *testing.T) *results.Record {
-	run := results.Run{Profile: results.Profile{Kind: "external"}, Ledger: results.Ledger{Groups: []results.GroupLedger{{Name: "g"}}}}
+	run := results.Run{
+		Profile: results.Profile{Kind: "external"}, Ledger: results.Ledger{Groups: []results.GroupLedger{{Name: "g"}}},
+	}
 	phase := results.Phase{Name: "load", EndMillis: 10_000}
 	all := results.Operation{Name: results.OpSend, Planned: 2000, Count: 2000, Completed: 2000, Sends: 2000, Rate: 200}
 	route := results.TopicRoute{Name: "t", Brokers: map[string]results.QueueCounts{}}
@@ -42,7 +44,9 @@ func (m *model) record(t *testing.T) *results.Record {
 	s := results.Samples{
 		Nodes:       []results.NodeSample{{Name: "n", Role: results.RoleNameServer, RoundTrips: []int64{100, 100 + 2*m.noise}}},
 		Connections: map[string]results.Connections{}, ReplicationLag: map[string]int64{}, Lateness: map[string]int64{},
-		Topology: &results.Topology{Masters: []string{"a", "b"}, Topics: []results.TopicRoute{route}, Groups: []results.GroupTopology{m.group}},
+		Topology: &results.Topology{
+			Masters: []string{"a", "b"}, Topics: []results.TopicRoute{route}, Groups: []results.GroupTopology{m.group},
+		},
 	}
 	for member, b := range []brokerModel{m.a, m.b} {
 		name := s.Topology.Masters[member]
@@ -52,28 +56,35 @@ func (m *model) record(t *testing.T) *results.Record {
 			b.queue = b.queue + stall/20
 		}
 		latency := m.lateness + b.network + b.queue + max(b.flush, b.replication)
-		send := results.Operation{Name: results.OpSend, Broker: name, Planned: 1000, Count: 1000, Completed: 1000, CompletedBytes: 800_000}
+		send := results.Operation{
+			Name: results.OpSend, Broker: name, Planned: 1000, Count: 1000, Completed: 1000, CompletedBytes: 800_000,
+		}
 		send.Latency, all.Latency.Mean = results.Latency{Count: 1000, Mean: float64(latency)}, all.Latency.Mean+float64(latency)/2
 		phase.Brokers = append(phase.Brokers, send,
-			results.Operation{Name: results.OpReceive, Broker: name, Latency: results.Latency{Count: 1000, Mean: float64(latency + b.wait)}})
+			results.Operation{
+				Name: results.OpReceive, Broker: name, Latency: results.Latency{Count: 1000, Mean: float64(latency + b.wait)},
+			})
 		point.SetOp(name, results.OpSend, results.OpPoint{Count: 1000})
-		run.Nodes = append(run.Nodes, results.Node{Address: name, Settings: map[string]string{"flushDiskType": "SYNC_FLUSH", "brokerRole": "SYNC_MASTER"}})
+		run.Nodes = append(run.Nodes,
+			results.Node{Address: name, Settings: map[string]string{"flushDiskType": "SYNC_FLUSH", "brokerRole": "SYNC_MASTER"}})
 		slave := results.NodeSample{Name: name + "/1", Role: results.RoleSlave, Broker: name}
 		if b.slaveFrozen {
 			slave.Unanswered = 20
 		}
-		s.Nodes = append(s.Nodes, slave, results.NodeSample{Name: name, Role: results.RoleMaster, Broker: name, Address: name, RoundTrips: trips,
-			Stats: map[string]float64{results.StatSendQueueWait: b.headWait, results.StatUnflushed: float64(b.flush / 10)}})
+		s.Nodes = append(s.Nodes, slave,
+			results.NodeSample{Name: name, Role: results.RoleMaster, Broker: name, Address: name, RoundTrips: trips,
+				Stats: map[string]float64{results.StatSendQueueWait: b.headWait, results.StatUnflushed: float64(b.flush / 10)}})
 		s.Connections[name] = results.Connections{Sent: 1000, Retransmitted: b.retransmitted, MinRoundTrip: b.kernelRoundTrip}
 		s.ReplicationLag[name] = b.replication / 10
 		s.Lateness[name] = m.lateness
 		route.Brokers[name] = b.queues
 		n := b.messages
 		fastest := b.clockAhead + b.network/2
-		s.Deliveries = append(s.Deliveries, results.DeliverySample{Phase: "load", Group: "g", Member: member, Broker: name, DeliveryTimes: results.DeliveryTimes{
-			Count: n, Latency: n * (latency + b.wait), Processing: n * b.processing,
-			Stored: n, UntilStored: n * (fastest + m.lateness + b.queue - 500), MinUntilStored: fastest - 1000,
-		}})
+		s.Deliveries = append(s.Deliveries,
+			results.DeliverySample{Phase: "load", Group: "g", Member: member, Broker: name, DeliveryTimes: results.DeliveryTimes{
+				Count: n, Latency: n * (latency + b.wait), Processing: n * b.processing,
+				Stored: n, UntilStored: n * (fastest + m.lateness + b.queue - 500), MinUntilStored: fastest - 1000,
+			}})
 	}
 	all.ServiceTime = results.Latency{Count: 2000, Mean: all.Latency.Mean - float64(m.lateness)}
 	phase.Operations = []results.Operation{all}
@@ -93,7 +104,9 @@ func (m *model) record(t *testing.T) *results.Record {
 }
 
 func diagnose(t *testing.T, change func(*model)) results.Diagnosis {
-	b := brokerModel{network: 200, flush: 800, replication: 400, messages: 1000, wait: 700, queues: results.QueueCounts{Write: 1, Read: 1}}
+	b := brokerModel{
+		network: 200, flush: 800, replication: 400, messages: 1000, wait: 700, queues: results.QueueCounts{Write: 1, Read: 1},
+	}
 	m := &model{a: b, b: b, lateness: 100, finish: func(*results.Run, *results.Samples) {},
 		group: results.GroupTopology{Name: "g", Topic: "t", Members: 2, Threads: 2, Exclusive: true}}
 	change(m)
@@ -261,7 +274,8 @@ func TestBreakdown(t *testing.T) {
 	})
 	for i, want := range []string{
 		"{load a [{[generator] 100} {[network] 200} {[queue store replication] 800}] [{[delivery consumer] 700} {[processing] 0}]}",
-		"{load b [{[generator] 100} {[network] 3000} {[queue] 7000} {[store replication] 20000}] [{[delivery consumer] 700} {[processing] 900}]}",
+		"{load b [{[generator] 100} {[network] 3000} {[queue] 7000} {[store replication] 20000}] [{[delivery consumer] 700} " +
+			"{[processing] 900}]}",
 	} {
 		if got := fmt.Sprint(d.Breakdown[i]); got != want {
 			t.Errorf("%s, want %s", got, want)
@@ -297,7 +311,8 @@ func TestDescribeSettings(t *testing.T) {
 		return results.Node{Name: name, Settings: map[string]string{"brokerId": id, "flushDiskType": flush, "listenPort": name}}
 	}
 	nodes := []results.Node{node("a", "0", "SYNC_FLUSH"), node("a/1", "1", "ASYNC_FLUSH"), node("b", "0", "ASYNC_FLUSH")}
-	if got := DescribeSettings(nodes).Text; !strings.HasSuffix(got, ": flushDiskType=ASYNC_FLUSH on b; flushDiskType=SYNC_FLUSH on a") ||
+	if got := DescribeSettings(nodes).Text; !strings.HasSuffix(got,
+		": flushDiskType=ASYNC_FLUSH on b; flushDiskType=SYNC_FLUSH on a") ||
 		!DescribeSettings(nodes[:2]).IsZero() {
 		t.Error(got)
 	}

@@ -19,7 +19,8 @@ const (
 // generatorFindings returns the ways in which rmqbench or its machine was measured in place of the target.
 func (p *phaseEvidence) generatorFindings() (all []candidate) {
 	add := func(delay float64, what, evidence, next i18n.Message) {
-		all = append(all, candidate{newFinding(results.CauseGenerator, results.GeneratorNode, what, evidence, next), delay * float64(p.sends.Planned)})
+		all = append(all,
+			candidate{newFinding(results.CauseGenerator, results.GeneratorNode, what, evidence, next), delay * float64(p.sends.Planned)})
 	}
 	more := results.WithLighterDriver(i18n.Sprintf("give it more CPU, or use several generators (--generators)"), p.run.Driver)
 	if late := p.pacerLateness(); late >= minDelay {
@@ -51,11 +52,13 @@ func (p *phaseEvidence) generatorFindings() (all []candidate) {
 		}
 	}
 	for _, group := range sortedKeys(byGroup) {
-		switch w, what := byGroup[group], i18n.Sprintf("rmqbench limited the rate of producer group %s, and the target may take more", group); {
+		switch w, what := byGroup[group],
+			i18n.Sprintf("rmqbench limited the rate of producer group %s, and the target may take more", group); {
 		case w.ByGenerator > w.ByTarget+w.ByMax || w.CPU >= busyShare*float64(w.CPUs) || p.fillsMachine():
 			add(p.sends.Latency.Mean, what, i18n.Sprintf("it used %.1f of %d cores", w.CPU, w.CPUs), more)
 		case w.ByMax > w.ByTarget+w.ByGenerator:
-			add(p.sends.Latency.Mean, what, i18n.Sprintf("it had its limit of %d sends in flight", w.Max), i18n.Sprintf("raise maxInFlight or count"))
+			add(p.sends.Latency.Mean, what, i18n.Sprintf("it had its limit of %d sends in flight", w.Max),
+				i18n.Sprintf("raise maxInFlight or count"))
 		}
 	}
 	return all

@@ -47,7 +47,8 @@ func checkReadable(t results.TopicRoute) []results.Finding {
 		if q := t.Brokers[broker]; q.Write > q.Read {
 			return []results.Finding{newFinding(results.CauseUnreadableQueues, t.Name,
 				i18n.Sprintf("consumers cannot read all of its queues"),
-				i18n.Sprintf("%s has %d write queues and %d read queues, and the messages in the others are never delivered", broker, q.Write, q.Read),
+				i18n.Sprintf("%s has %d write queues and %d read queues, and the messages in the others are never delivered",
+					broker, q.Write, q.Read),
 				i18n.Sprintf("run mqadmin updateTopic with -w %d -r %d -p 6", q.Write, q.Write))}
 		}
 	}

@@ -145,7 +145,8 @@ func TestLoss(t *testing.T) {
 		}, {
 			name: "a rewind skips messages, which are read back", happens: skip50, want: pass,
 		}, {
-			name: "a rewind skips messages, and the read-back fails", workload: twoGroups + "thresholds: [audit.lost == 0, duplicated == 0]",
+			name:     "a rewind skips messages, and the read-back fails",
+			workload: twoGroups + "thresholds: [audit.lost == 0, duplicated == 0]",
 			happens: func(w *world) {
 				skip50(w)
 				w.ReadBackErr = errors.New("timeout")
@@ -249,7 +250,8 @@ func TestOtherAnomalies(t *testing.T) {
 			want:    fail, says: lines{"refuted misrouted == 0: 1. Blame the target"},
 		}, {
 			name: "messages overtake each other in both an orderly and a concurrent group",
-			workload: "producers: {shop: {keys: {kind: uniform, count: 10}, ordered: true}}\nconsumers: {billing: {mode: orderly}, audit: }\n" +
+			workload: "producers: {shop: {keys: {kind: uniform, count: 10}, ordered: true}}\n" +
+				"consumers: {billing: {mode: orderly}, audit: }\n" +
 				"thresholds: [billing.outOfOrder == 0, audit.outOfOrder == 0]",
 			happens: func(w *world) {
 				w.group("billing").OutOfOrder = 1

@@ -148,7 +148,8 @@ func (c *Case) evaluateCount(t workloads.Threshold) evaluation {
 	case t.Metric == results.KindLost && !t.Holds(float64(n+l.Unaccounted(t.Group))):
 		return unknown(t, describeUnaccounted(e.Message(), l.Unaccounted(t.Group)), longerDrain)
 	case t.Metric == results.KindNotReplayed && !t.Holds(float64(n+notReached)):
-		return unknown(t, i18n.Coded("actual.notReplayed", "%s, but %d had not been replayed when the run ended", e.Message(), notReached), longerDrain)
+		return unknown(t,
+			i18n.Coded("actual.notReplayed", "%s, but %d had not been replayed when the run ended", e.Message(), notReached), longerDrain)
 	case t.Metric == results.KindOffsetMismatch && l.OffsetsCompared < l.Received: // it is a sample by design
 		e.Threshold = e.WithActual(i18n.Coded("actual.ofDeliveries", "%s in %s of %s deliveries",
 			e.Message(), i18n.Count(l.OffsetsCompared), i18n.Count(l.Received)))

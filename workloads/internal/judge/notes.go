@@ -37,7 +37,8 @@ func (r *review) oneWayNotes() []i18n.Message {
 	if sent == 0 {
 		return nil
 	}
-	note := i18n.Coded("oneWay.sent", "%s messages were sent one-way and are unacknowledged, so none of them can count as lost", i18n.Count(sent))
+	note := i18n.Coded("oneWay.sent",
+		"%s messages were sent one-way and are unacknowledged, so none of them can count as lost", i18n.Count(sent))
 	if l := &r.Run.Ledger; len(r.Plan.Consumers) > 0 {
 		note = note.And(i18n.Coded("oneWay.received", "consumers received %s of the %s messages without a response",
 			i18n.Count(l.UnknownReceived), i18n.Count(l.Unknown)))
@@ -50,7 +51,8 @@ func (r *review) consumerOnlyNotes() (out []i18n.Message) {
 	l := &r.Run.Ledger
 	if n := l.Received - l.Identified; l.ConsumesOnly && n > 0 {
 		out = append(out, i18n.Coded("consumerOnly.untimed",
-			"%s of the %s messages were not sent by rmqbench, so they have no latency and are not checked for gaps", i18n.Count(n), i18n.Count(l.Received)))
+			"%s of the %s messages were not sent by rmqbench, so they have no latency and are not checked for gaps",
+			i18n.Count(n), i18n.Count(l.Received)))
 	}
 	if l.Identified > 0 {
 		out = append(out, i18n.Coded("consumerOnly.clocks",
@@ -67,8 +69,9 @@ func (r *review) consumerOnlyNotes() (out []i18n.Message) {
 func (r *review) timingNotes() (out []i18n.Message) {
 	unknown := r.Run.Profile.Unknown
 	if unknown.DelayLevels {
-		out = append(out, i18n.Coded("unknown.delayLevels", "delays were not checked: the delay table is unknown, or differs between brokers; "+
-			"give it with --set 'broker.messageDelayLevel=1s 5s …'"))
+		out = append(out,
+			i18n.Coded("unknown.delayLevels", "delays were not checked: the delay table is unknown, or differs between brokers; "+
+				"give it with --set 'broker.messageDelayLevel=1s 5s …'"))
 	}
 	if unknown.Clock {
 		out = append(out, i18n.Coded("unknown.clock", "the brokers' clocks could not be read, so the lateness of delayed messages "+
@@ -117,8 +120,9 @@ func (r *review) notesOnPhase(p *workloads.Phase, ran *results.Phase) (out []i18
 			p.Name, i18n.Micros(*late.P99), formatTime(r.Plan.Limits.LatenessP99)))
 	}
 	if missed := slices.IndexFunc(p.Events, func(ev workloads.Event) bool { return ev.At > ran.Length() }); byCount && missed >= 0 {
-		out = append(out, i18n.Coded("phase.eventsSkipped", "phase %s had sent its messages after %s, so %d of its events did not happen",
-			p.Name, i18n.Tenths(ran.Length()), len(p.Events)-missed))
+		out = append(out,
+			i18n.Coded("phase.eventsSkipped", "phase %s had sent its messages after %s, so %d of its events did not happen",
+				p.Name, i18n.Tenths(ran.Length()), len(p.Events)-missed))
 	}
 	if byCount && sends.Planned < p.Messages {
 		out = append(out, i18n.Coded("phase.countNotReached", "phase %s reached its duration after %d of %d messages",

@@ -148,7 +148,8 @@ func (j *Judge) Abort(open func(threshold int) *Window) Abort {
 		}
 		if !actual.IsZero() {
 			return Abort{
-				i18n.Coded("run.abortOnFail", "the run was stopped after %s because threshold %s failed (abortOnFail)", i18n.Tenths(j.now), t.Text),
+				i18n.Coded("run.abortOnFail", "the run was stopped after %s because threshold %s failed (abortOnFail)",
+					i18n.Tenths(j.now), t.Text),
 				new(results.Threshold{Expression: t.Text, Aborted: true}.WithActual(actual)),
 			}
 		}

@@ -86,7 +86,8 @@ func (m *Measurement) Conclude() {
 	}
 
 	machineFaults, machineNotes := r.judgeMachines()
-	disturbances := slices.Concat(r.GeneratorFaults, r.imbalances(), r.judgeLateness(), r.judgeDrops(), r.failedFaults(), machineFaults)
+	disturbances := slices.Concat(r.GeneratorFaults, r.imbalances(), r.judgeLateness(), r.judgeDrops(), r.failedFaults(),
+		machineFaults)
 	thresholds, missedByLag := r.judgeThresholds(len(disturbances) > 0)
 	run.Thresholds = thresholds
 
@@ -290,7 +291,8 @@ func (r *review) adviseOnLoss(group string) i18n.Message {
 		switch {
 		case group != "" && group != g.Name:
 		case g.Expected < 0:
-			return i18n.Coded("advice.ownProperties", "let consumer group %s filter only on TAGS and the producers' own properties", g.Name)
+			return i18n.Coded("advice.ownProperties",
+				"let consumer group %s filter only on TAGS and the producers' own properties", g.Name)
 		case g.Left == g.LeftAsPlanned:
 		case r.Groups[i].Shared:
 			return i18n.Coded("advice.ownGroup", "stop the other members of consumer group %s, or use another group", g.Name)
@@ -344,7 +346,8 @@ func (r *review) judgeDrops() []i18n.Message {
 		return nil
 	}
 
-	reason := i18n.Coded("generator.droppedLate", "%d of %d messages (%.2f%%) were dropped while the generator was late (limit %.2f%%)",
+	reason := i18n.Coded("generator.droppedLate",
+		"%d of %d messages (%.2f%%) were dropped while the generator was late (limit %.2f%%)",
 		drops, r.judge.measured.All, 100*share, 100*limit)
 	return []i18n.Message{reason.Advise("advice.generator", "lower the rate, or give the generator more CPU")}
 }
@@ -369,7 +372,8 @@ func describeFailure(ev *results.Event) i18n.Message {
 
 // sendsOf returns the sends of all producer groups in a phase. They are zero in a drain.
 func sendsOf(p *results.Phase) *results.Operation {
-	if i := slices.IndexFunc(p.Operations, func(o results.Operation) bool { return o.Name == results.OpSend && o.Group == "" }); i >= 0 {
+	if i := slices.IndexFunc(p.Operations,
+		func(o results.Operation) bool { return o.Name == results.OpSend && o.Group == "" }); i >= 0 {
 		return &p.Operations[i]
 	}
 	return new(results.Operation)

@@ -24,7 +24,10 @@ func BenchmarkLedger(b *testing.B) {
 		name    string
 		body    int
 		ordered bool
-	}{{"nothing", -1, false}, {"accounts", 0, false}, {"identity", payload.IdentitySize, false}, {"1KiB", 1024, false}, {"accounts,ordered", 0, true}} {
+	}{
+		{"nothing", -1, false}, {"accounts", 0, false}, {"identity", payload.IdentitySize, false}, {"1KiB", 1024, false},
+		{"accounts,ordered", 0, true},
+	} {
 		b.Run(c.name, func(b *testing.B) {
 			l := newDirect(Config{
 				Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t"}}, Ordered: c.ordered,
@@ -39,7 +42,8 @@ func BenchmarkLedger(b *testing.B) {
 			l.sync(nil)
 			b.StopTimer()
 			b.ReportMetric(float64(cpuTime(b)-before)/float64(b.N), "cpu-ns/op")
-			if got, st := l.Counts(); !s.idle && (got.Acked != int64(b.N) || st.Sends != 0 || st.Deliveries != int64(b.N)-got.Received || got.Duplicated+got.Foreign != 0) {
+			if got, st := l.Counts(); !s.idle &&
+				(got.Acked != int64(b.N) || st.Sends != 0 || st.Deliveries != int64(b.N)-got.Received || got.Duplicated+got.Foreign != 0) {
 				b.Errorf("ledger %+v, %+v", got, st)
 			}
 		})
@@ -77,7 +81,11 @@ type streams struct {
 }
 
 func newStreams(l *direct, producer int, queues int64) *streams {
-	return &streams{l: l, producer: producer, queues: queues, reads: make([]int64, queues), back: 4000, m: driver.Message{Topic: "t", Producer: producer}}
+	return &streams{
+		l: l, producer: producer, queues: queues, reads: make([]int64, queues), back: 4000, m: driver.Message{
+			Topic: "t", Producer: producer,
+		},
+	}
 }
 
 func (s *streams) one() {

@@ -38,12 +38,16 @@ func sampleState() *state {
 	for i := int64(100_000); i < 110_000; i += 3 {
 		a.subs[0].filtered.Add(i)
 	}
-	q := &queueState{broker: "b", id: 1, highest: 40, windows: []redeliveryWindow{{event: 1, hi: 3}}, rewinds: []rewind{{event: 2, from: 1, to: 2}}}
+	q := &queueState{
+		broker: "b", id: 1, highest: 40, windows: []redeliveryWindow{{event: 1, hi: 3}}, rewinds: []rewind{{event: 2, from: 1, to: 2}},
+	}
 	q.received.AddRange(30, 41)
 	return &state{
 		run: 1<<63 + 5, brokers: []string{"b"}, accounts: []*account{a}, foreign: 2, corrupt: 1,
 		subscribers: []*subscriber{{groupName: "g", member: -1, consumedAll: true, queues: []*queueState{q}}},
-		violations:  []results.Violation{{Kind: results.KindForeign, Group: "g", Producer: -1, Sequence: -1, Broker: "b", Queue: 3, Offset: 4}},
+		violations: []results.Violation{
+			{Kind: results.KindForeign, Group: "g", Producer: -1, Sequence: -1, Broker: "b", Queue: 3, Offset: 4},
+		},
 	}
 }
 
@@ -67,7 +71,8 @@ func TestLedgerFile(t *testing.T) {
 		t.Errorf("%d bytes became %d, saved %v, run %x", len(w.b), len(again.b), got.savedAt, got.run)
 	}
 	l := got.summarize()
-	if l.Sent != 7 || l.Acked != 5 || l.Lost != 1 || l.Foreign != 2 || l.Violations[1] != (results.Violation{Kind: results.KindLost, Group: "g", Sequence: 3, Broker: "b", Queue: 1, Offset: 33}) {
+	if l.Sent != 7 || l.Acked != 5 || l.Lost != 1 || l.Foreign != 2 ||
+		l.Violations[1] != (results.Violation{Kind: results.KindLost, Group: "g", Sequence: 3, Broker: "b", Queue: 1, Offset: 33}) {
 		t.Errorf("ledger %+v", l)
 	}
 	if files, _ := os.ReadDir(dir); len(files) != 1 {

@@ -239,7 +239,8 @@ func (w *worker) importSends(generator, stripe int, all []sendEntry) {
 	for i := range all {
 		e := &all[i]
 		if uint(e.producer) >= uint(len(w.accounts)) || stripeOf(e.producer) != stripe || e.count > maxEntryCount ||
-			(e.at != noLocation && !g.translate(&e.at)) || (e.kind == kindFiltered && w.subscriptionOf(int(e.producer), int(e.subscriber)) == nil) {
+			(e.at != noLocation && !g.translate(&e.at)) ||
+			(e.kind == kindFiltered && w.subscriptionOf(int(e.producer), int(e.subscriber)) == nil) {
 			w.invalidEntry.Store(true)
 			continue
 		}

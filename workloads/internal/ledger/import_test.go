@@ -212,7 +212,8 @@ func (f *shardedRun) send() {
 		payload.Stamp(body, payload.Identity{
 			Run: 1, Producer: p, Sequence: m.Sequence + i, Intended: m.Sequence + 1, Phase: uint8(m.Sequence / phaseLength),
 		})
-		f.log[q] = append(f.log[q], &driver.Received{Topic: "t", Tag: tag, Broker: r.Broker, Queue: r.Queue, Offset: f.ends[q], Body: body})
+		f.log[q] = append(f.log[q],
+			&driver.Received{Topic: "t", Tag: tag, Broker: r.Broker, Queue: r.Queue, Offset: f.ends[q], Body: body})
 		f.ends[q]++
 	}
 }
@@ -371,7 +372,8 @@ func TestImportedJournalsAreOneLedger(t *testing.T) {
 		got := f.finish()
 		want := f.all.finish(consumedAll)
 		for _, n := range []int64{
-			want.Lost, want.Duplicated, want.Corrupt, want.Foreign, want.Failed, want.Retried, want.Replayed, want.Redelivered, want.NotReplayed,
+			want.Lost, want.Duplicated, want.Corrupt, want.Foreign, want.Failed, want.Retried, want.Replayed, want.Redelivered,
+			want.NotReplayed,
 			want.Dead, want.Early, want.RolledBack, want.Visible, want.UnknownReceived, want.FailedReceived,
 		} {
 			if n == 0 {
@@ -505,7 +507,8 @@ func TestFirstDeliveryAcrossGenerators(t *testing.T) {
 			want = FirstDelivery{Phase: 2, Broker: "c", At: f.now.UnixNano(), Latency: 3 * time.Microsecond}
 		}
 		f.syncAll(false)
-		if l, pending := f.coordinator.Counts(); len(got) != 1 || got[0] != want || l.Retried != 1 || l.Duplicated != 0 || pending != (Pending{}) {
+		if l, pending := f.coordinator.Counts(); len(got) != 1 || got[0] != want || l.Retried != 1 || l.Duplicated != 0 ||
+			pending != (Pending{}) {
 			t.Errorf("behind %v: first %+v, pending %+v, %+v", behind, got, pending, l)
 		}
 	}
@@ -576,7 +579,9 @@ type busyFleet struct {
 
 func newBusyFleet(t testing.TB, generators int) *busyFleet {
 	queues := 4 * generators
-	c := Config{Run: 1, Producers: slices.Repeat([]Producer{{Topic: "t"}}, generators), Groups: []Group{{Name: "g", Topic: "t"}}, Queues: 32}
+	c := Config{
+		Run: 1, Producers: slices.Repeat([]Producer{{Topic: "t"}}, generators), Groups: []Group{{Name: "g", Topic: "t"}}, Queues: 32,
+	}
 	return &busyFleet{fleet: newFleet(t, c, generators), queues: int64(queues), offsets: make([]int64, queues)}
 }
 
@@ -602,7 +607,8 @@ func (f *busyFleet) interval(n int) (journals [][]byte) {
 				r.Fetch = driver.Fetch{Known: true, Previous: r.Offset - 1}
 				j := f.generators[q/4].Journal
 				sent := f.now.UnixNano() + (seq-f.next)*9e7/int64(n)
-				j.addDelivery(j.subscribers[0], r, &payload.Identity{Run: 1, Producer: p, Sequence: seq, Intended: sent}, 0, sent+seq*7919_000%5e6)
+				j.addDelivery(j.subscribers[0], r, &payload.Identity{Run: 1, Producer: p, Sequence: seq, Intended: sent}, 0,
+					sent+seq*7919_000%5e6)
 			}
 		}
 	}

@@ -147,7 +147,12 @@ type Ledger struct {
 
 // New returns an empty ledger.
 func New(c Config) *Ledger {
-	l := &Ledger{config: c, state: state{run: c.Run, onSkipped: c.OnSkipped}, topics: map[string]*topicRings{}, ringShift: ringShift(c.Queues)}
+	l := &Ledger{
+		config:    c,
+		state:     state{run: c.Run, onSkipped: c.OnSkipped},
+		topics:    map[string]*topicRings{},
+		ringShift: ringShift(c.Queues),
+	}
 	l.generators = make([]generatorState, c.Generators)
 	l.round = make([]*Entries, c.Generators)
 	l.held = make([][]receipt, stripesFor(&c))

@@ -103,7 +103,8 @@ func TestLostOrNotReached(t *testing.T) {
 		}
 		l.RecordHandlerFailure(0, payload.Identity{Run: 1, Sequence: 300})
 		got := l.finish(func(int) bool { return all })
-		if want := map[bool]int64{false: 2, true: 504}[all]; got.Lost != want || got.Left != 505-want || got.Violations[0].Sequence != 100 {
+		if want := map[bool]int64{false: 2, true: 504}[all]; got.Lost != want || got.Left != 505-want ||
+			got.Violations[0].Sequence != 100 {
 			t.Errorf("consumed all %v: lost %d, left %d, first %+v", all, got.Lost, got.Left, got.Violations[0])
 		}
 	}
@@ -113,7 +114,9 @@ func TestLostOrNotReached(t *testing.T) {
 // others are far ahead.
 func TestPoppedIsNotPassed(t *testing.T) {
 	t.Parallel()
-	l := newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t", InvisibleTime: time.Minute}}})
+	l := newDirect(Config{
+		Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "g", Topic: "t", InvisibleTime: time.Minute}},
+	})
 	for seq := range int64(5000) {
 		put(l, &driver.Message{Sequence: seq}, driver.Result{Broker: "b", Offset: seq})
 		if seq != 100 {
@@ -155,7 +158,8 @@ func put(l *direct, m *driver.Message, r driver.Result) int {
 }
 
 func take(l *direct, sub int, seq int64, tag string) delivery {
-	return l.recordOwn(sub, &driver.Received{Topic: "t", Tag: tag, Broker: "b", Offset: seq}, payload.Identity{Run: l.run, Sequence: seq})
+	return l.recordOwn(sub, &driver.Received{Topic: "t", Tag: tag, Broker: "b", Offset: seq},
+		payload.Identity{Run: l.run, Sequence: seq})
 }
 
 // TestLedgerOfBatches: a batch stands for as many messages, each with a tag and a place of its own.
@@ -176,10 +180,13 @@ func TestLedgerOfBatches(t *testing.T) {
 	take(l, 1, 20, "a")
 	got := l.finish(consumedAll)
 	got = withoutConsistency(got)
-	want := results.Ledger{Sent: 12, Acked: 6, Failed: 4, Unknown: 2, UnknownReceived: 1, Received: 8, Lost: 2, Violations: []results.Violation{
-		{Kind: results.KindLost, Group: "g", Sequence: 12, Broker: "b", Queue: 2, Offset: 102},
-		{Kind: results.KindLost, Group: "h", Sequence: 12, Broker: "b", Queue: 2, Offset: 102},
-	}, Groups: []results.GroupLedger{{Name: "g", Expected: 6, Unacknowledged: 1, Received: 6, Lost: 1}, {Name: "h", Expected: 3, Received: 2, Lost: 1}}}
+	want := results.Ledger{Sent: 12, Acked: 6, Failed: 4, Unknown: 2, UnknownReceived: 1, Received: 8, Lost: 2,
+		Violations: []results.Violation{
+			{Kind: results.KindLost, Group: "g", Sequence: 12, Broker: "b", Queue: 2, Offset: 102},
+			{Kind: results.KindLost, Group: "h", Sequence: 12, Broker: "b", Queue: 2, Offset: 102},
+		}, Groups: []results.GroupLedger{
+			{Name: "g", Expected: 6, Unacknowledged: 1, Received: 6, Lost: 1}, {Name: "h", Expected: 3, Received: 2, Lost: 1},
+		}}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
@@ -194,8 +201,10 @@ func TestOutcomesAreKeptApart(t *testing.T) {
 		promised := int64(0)
 		l.Ledger.config.OnExpected = func(int, int, bool) { promised++ }
 		l.Journal.config = l.Ledger.config
-		messages := []*driver.Message{{Sequence: 0}, {Sequence: 1}, {Sequence: 2, Transaction: driver.TxRollback}, {Sequence: 3, Transaction: driver.TxCommit},
-			{Sequence: 4, Transaction: driver.TxUnknown, Check: driver.TxCommit}, {Sequence: 5, Transaction: driver.TxUnknown, Check: driver.TxRollback}}
+		messages := []*driver.Message{{Sequence: 0}, {Sequence: 1}, {Sequence: 2, Transaction: driver.TxRollback},
+			{Sequence: 3, Transaction: driver.TxCommit},
+			{Sequence: 4, Transaction: driver.TxUnknown, Check: driver.TxCommit}, {Sequence: 5, Transaction: driver.TxUnknown,
+				Check: driver.TxRollback}}
 		outcomes := []driver.Outcome{driver.FlushDiskTimeout, driver.NoReply, driver.Acked, driver.Acked, driver.Acked, driver.Acked}
 		receive := func() {
 			for seq := range int64(5) {
@@ -227,7 +236,9 @@ func TestOutcomesAreKeptApart(t *testing.T) {
 		got.Violations = nil
 		got.Groups = nil
 		got.Consistency = results.Consistency{}
-		want := results.Ledger{Sent: 6, Acked: 2, Failed: 1, Unknown: 1, RolledBack: 2, FailedReceived: 1, UnknownReceived: 1, Visible: 1, Received: 10}
+		want := results.Ledger{
+			Sent: 6, Acked: 2, Failed: 1, Unknown: 1, RolledBack: 2, FailedReceived: 1, UnknownReceived: 1, Visible: 1, Received: 10,
+		}
 		if d := cmp.Diff(want, got); d != "" {
 			t.Errorf("early %v: (-want +got):\n%s", early, d)
 		}
@@ -262,7 +273,9 @@ func TestExpressions(t *testing.T) {
 		t.Errorf("%d are outstanding", st.Deliveries)
 	}
 	got := l.finish(consumedAll)
-	want := []results.GroupLedger{{Name: "open", Expected: -1, Received: 1, Duplicated: 1}, {Name: "known", Expected: 2, Received: 1, Lost: 1}}
+	want := []results.GroupLedger{
+		{Name: "open", Expected: -1, Received: 1, Duplicated: 1}, {Name: "known", Expected: 2, Received: 1, Lost: 1},
+	}
 	if d := cmp.Diff(want, got.Groups); d != "" || got.Misrouted != 1 {
 		t.Errorf("%d misrouted, (-want +got):\n%s", got.Misrouted, d)
 	}
@@ -271,7 +284,9 @@ func TestExpressions(t *testing.T) {
 // TestBroadcast: every member is to receive every message.
 func TestBroadcast(t *testing.T) {
 	t.Parallel()
-	l := newDirect(Config{Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "one", Topic: "t"}, {Name: "fan", Topic: "t", Members: 3}}})
+	l := newDirect(Config{
+		Run: 1, Producers: []Producer{{Topic: "t"}}, Groups: []Group{{Name: "one", Topic: "t"}, {Name: "fan", Topic: "t", Members: 3}},
+	})
 	for seq := range int64(4) {
 		if n := put(l, &driver.Message{Sequence: seq}, driver.Result{Broker: "b", Offset: seq}); n != 4 {
 			t.Errorf("expected %d times, want 4", n)
@@ -286,11 +301,14 @@ func TestBroadcast(t *testing.T) {
 	take(l, l.SubscriberOf(1, 2), 3, "")
 	got := l.finish(consumedAll)
 	got = withoutConsistency(got)
-	want := []results.GroupLedger{{Name: "one", Expected: 4, Received: 4}, {Name: "fan", Expected: 12, Received: 11, Lost: 1, Duplicated: 1}}
+	want := []results.GroupLedger{
+		{Name: "one", Expected: 4, Received: 4}, {Name: "fan", Expected: 12, Received: 11, Lost: 1, Duplicated: 1},
+	}
 	if d := cmp.Diff(want, got.Groups); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
-	if len(got.Violations) != 2 || got.Violations[0].Group != "fan/2" || got.Violations[1].Group != "fan/1" || l.Ledger.subscribers[l.SubscriberOf(1, 2)].group != 1 {
+	if len(got.Violations) != 2 || got.Violations[0].Group != "fan/2" || got.Violations[1].Group != "fan/1" ||
+		l.Ledger.subscribers[l.SubscriberOf(1, 2)].group != 1 {
 		t.Errorf("named are %+v", got.Violations)
 	}
 }
@@ -330,7 +348,8 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 		working.Go(func() {
 			defer close(sent)
 			for seq := range int64(each) {
-				put(l, &driver.Message{Producer: p, Sequence: seq}, driver.Result{Broker: "b", Queue: int32(seq % 4), Offset: seq/4*producers + int64(p)})
+				put(l, &driver.Message{Producer: p, Sequence: seq},
+					driver.Result{Broker: "b", Queue: int32(seq % 4), Offset: seq/4*producers + int64(p)})
 				sent <- seq
 			}
 		})
@@ -372,7 +391,10 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 	close(over)
 	watching.Wait()
 	got := l.finish(consumedAll)
-	want := results.Ledger{Sent: producers * each, Acked: producers * each, Received: 2 * producers * each, Retried: 2 * producers * each / 100, Violations: []results.Violation{}}
+	want := results.Ledger{
+		Sent: producers * each, Acked: producers * each, Received: 2 * producers * each, Retried: 2 * producers * each / 100,
+		Violations: []results.Violation{},
+	}
 	want.OffsetMismatches = new(int64)
 	want.OffsetConflicts = new(int64)
 	want.SkippedOffsets = new(int64)
@@ -395,13 +417,19 @@ func TestLedgerFromManyGoroutines(t *testing.T) {
 
 func TestFindsPlantedAnomalies(t *testing.T) {
 	t.Parallel()
-	l := newDirect(Config{Run: 9, Ordered: true, Groups: []Group{{Name: "reader", Topic: "orders"}}, Producers: []Producer{{Topic: "orders"}, {Topic: "orders"}}})
+	l := newDirect(Config{
+		Run: 9, Ordered: true, Groups: []Group{{Name: "reader", Topic: "orders"}}, Producers: []Producer{
+			{Topic: "orders"}, {Topic: "orders"},
+		},
+	})
 	body := func(seq int64) []byte {
 		b := make([]byte, 100)
 		payload.Stamp(b, payload.Identity{Run: 9, Producer: 1, Sequence: seq})
 		return b
 	}
-	outcomes := []driver.Outcome{driver.Acked, driver.Acked, driver.Acked, driver.Acked, driver.Rejected, driver.Broken, driver.Timeout}
+	outcomes := []driver.Outcome{
+		driver.Acked, driver.Acked, driver.Acked, driver.Acked, driver.Rejected, driver.Broken, driver.Timeout,
+	}
 	for seq, o := range outcomes {
 		m := &driver.Message{Topic: "orders", Producer: 1, Sequence: int64(seq), Body: body(int64(seq))}
 		l.RecordSend(m)
@@ -421,7 +449,10 @@ func TestFindsPlantedAnomalies(t *testing.T) {
 	}
 	got.Violations = nil
 	got.Groups = nil
-	want := results.Ledger{Sent: 7, Acked: 4, Failed: 1, Unknown: 2, Received: 4, Lost: 1, Duplicated: 1, OutOfOrder: 1, Corrupt: 1, Foreign: 1, UnknownReceived: 1}
+	want := results.Ledger{
+		Sent: 7, Acked: 4, Failed: 1, Unknown: 2, Received: 4, Lost: 1, Duplicated: 1, OutOfOrder: 1, Corrupt: 1, Foreign: 1,
+		UnknownReceived: 1,
+	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("ledger (-want +got):\n%s", diff)
 	}

@@ -179,7 +179,13 @@ func (l *Ledger) reportConflict(r *offsetRing, second results.Observation, other
 }
 
 func (l *Ledger) observation(producer, seq int64, at location) results.Observation {
-	return results.Observation{Producer: int(producer), Sequence: seq, Broker: l.brokers[at.Broker], Queue: int(at.Queue), Offset: at.Offset}
+	return results.Observation{
+		Producer: int(producer),
+		Sequence: seq,
+		Broker:   l.brokers[at.Broker],
+		Queue:    int(at.Queue),
+		Offset:   at.Offset,
+	}
 }
 
 func violation(kind, group string, o results.Observation) results.Violation {

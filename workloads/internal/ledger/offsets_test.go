@@ -24,7 +24,8 @@ func (h offsetHistory) send(seq int64) {
 }
 
 func (h offsetHistory) resolve(seq, offset int64, outcome driver.Outcome) {
-	h.l.RecordResult(&driver.Message{Producer: h.producer, Sequence: seq}, &driver.Result{Outcome: outcome, Broker: "b", Offset: offset})
+	h.l.RecordResult(&driver.Message{Producer: h.producer, Sequence: seq},
+		&driver.Result{Outcome: outcome, Broker: "b", Offset: offset})
 }
 
 func (h offsetHistory) ack(seq, offset int64) {
@@ -132,7 +133,8 @@ func checkOffsetCases(t *testing.T, cases []offsetCase) {
 		c.history(offsetHistory{l: l})
 		live := l.finish(func(int) bool { return !c.unfinished })
 		saved := reloaded(t, l).summarize()
-		if got, again := consistencyOf(&live), consistencyOf(&saved); got != c.want || again != c.want || !slices.Equal(live.Violations, saved.Violations) {
+		if got, again := consistencyOf(&live), consistencyOf(&saved); got != c.want || again != c.want ||
+			!slices.Equal(live.Violations, saved.Violations) {
 			t.Errorf("%s: %q, from the file %q, want %q", c.name, got, again, c.want)
 		}
 	}
@@ -241,7 +243,8 @@ func TestSkipsAndBackwardSteps(t *testing.T) {
 		{name: "back after a fault", want: "0 0 0 0 -", history: back(true, fault)},
 		{name: "back within a response after a fault", want: "0 0 0 1 - backwardSteps@0", history: back(false, fault)},
 		{name: "back after a rewind", want: "0 0 0 0 -", history: back(true, func(h offsetHistory) { h.rewind(2, 0) })},
-		{name: "further back than the rewind", want: "0 0 0 1 - backwardSteps@0", history: back(true, func(h offsetHistory) { h.rewind(2, 1) })},
+		{name: "further back than the rewind", want: "0 0 0 1 - backwardSteps@0",
+			history: back(true, func(h offsetHistory) { h.rewind(2, 1) })},
 	})
 }
 

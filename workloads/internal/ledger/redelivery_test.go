@@ -477,14 +477,20 @@ func TestOrder(t *testing.T) {
 		keys     int // remembered at the end
 		in       []got
 	}{
-		"keys":           {Producer{Topic: "t"}, "*", 2, []got{{0, "a", 0, false}, {3, "a", 0, false}, {6, "b", 0, false}, {1, "a", 0, true}, {2, "a", 0, true}, {4, "a", 0, false}}},
-		"key moves":      {Producer{Topic: "t"}, "*", 1, []got{{0, "a", 0, false}, {3, "a", 1, false}, {1, "a", 0, false}}},
-		"gaps":           {Producer{Topic: "t"}, "*", 1, []got{{5, "a", 0, false}, {9, "a", 0, false}}},
-		"queues":         {Producer{Topic: "t"}, "*", 2, []got{{0, "", 0, false}, {3, "", 0, false}, {1, "", 1, false}, {2, "", 0, true}}},
-		"lives end":      {Producer{Topic: "t", MessagesPerKey: 3}, "*", 1, []got{{0, "a", 0, false}, {2, "a", 0, false}, {1, "a", 0, true}, {3, "b", 0, false}}},
-		"part of a life": {Producer{Topic: "t", MessagesPerKey: 3, Steps: []string{"x", "y", "z"}}, "x || z", 0, []got{{0, "a", 0, false}, {2, "a", 0, false}}},
+		"keys": {Producer{Topic: "t"}, "*", 2,
+			[]got{{0, "a", 0, false}, {3, "a", 0, false}, {6, "b", 0, false}, {1, "a", 0, true}, {2, "a", 0, true}, {4, "a", 0, false}}},
+		"key moves": {Producer{Topic: "t"}, "*", 1, []got{{0, "a", 0, false}, {3, "a", 1, false}, {1, "a", 0, false}}},
+		"gaps":      {Producer{Topic: "t"}, "*", 1, []got{{5, "a", 0, false}, {9, "a", 0, false}}},
+		"queues": {Producer{Topic: "t"}, "*", 2,
+			[]got{{0, "", 0, false}, {3, "", 0, false}, {1, "", 1, false}, {2, "", 0, true}}},
+		"lives end": {Producer{Topic: "t", MessagesPerKey: 3}, "*", 1,
+			[]got{{0, "a", 0, false}, {2, "a", 0, false}, {1, "a", 0, true}, {3, "b", 0, false}}},
+		"part of a life": {Producer{Topic: "t", MessagesPerKey: 3, Steps: []string{"x", "y", "z"}}, "x || z", 0,
+			[]got{{0, "a", 0, false}, {2, "a", 0, false}}},
 	} {
-		l := newDirect(Config{Run: 1, Producers: []Producer{c.producer}, Groups: []Group{{Name: "g", Topic: "t", Tags: c.tags}}, Ordered: true})
+		l := newDirect(Config{
+			Run: 1, Producers: []Producer{c.producer}, Groups: []Group{{Name: "g", Topic: "t", Tags: c.tags}}, Ordered: true,
+		})
 		l.accounts[0].recordSend(0, 10)
 		l.accounts[0].acked.AddRange(0, 10)
 		for i, m := range c.in {

@@ -90,7 +90,8 @@ func (s *simulation) send() {
 	m := stored{Identity: payload.Identity{Run: 1, Producer: p, Sequence: s.next[p]}}
 	s.next[p]++
 	at := s.place(q)
-	put(s.l, &driver.Message{Topic: "t", Producer: p, Sequence: m.Sequence}, driver.Result{Broker: at.Broker, Queue: at.ID, Offset: int64(len(s.log[q]))})
+	put(s.l, &driver.Message{Topic: "t", Producer: p, Sequence: m.Sequence},
+		driver.Result{Broker: at.Broker, Queue: at.ID, Offset: int64(len(s.log[q]))})
 	s.acked++
 	switch s.rnd.IntN(200) {
 	case 0:
@@ -131,7 +132,8 @@ func (s *simulation) deliver(g *simGroup, q, offset int, planted bool) {
 func (s *simulation) expect(g *simGroup, q, offset int, got delivery, want ...delivery) {
 	s.t.Helper()
 	if !slices.Contains(want, got) {
-		s.t.Errorf("step %d, group %d, queue %d: message %d (%+v) is %d, want %v", s.step, g.index, q, offset, s.log[q][offset], got, want)
+		s.t.Errorf("step %d, group %d, queue %d: message %d (%+v) is %d, want %v", s.step, g.index, q, offset,
+			s.log[q][offset], got, want)
 	}
 }
 

@@ -377,7 +377,9 @@ func (f *summarizer) finish() {
 		f.out.NotReached += g.NotReached
 	}
 	if f.out.Duplicated == 0 { // a copy is listed as a duplicate if it is imported before its resend
-		f.out.Violations = slices.DeleteFunc(f.out.Violations, func(v results.Violation) bool { return v.Kind == results.KindDuplicated })
+		f.out.Violations = slices.DeleteFunc(f.out.Violations, func(v results.Violation) bool {
+			return v.Kind == results.KindDuplicated
+		})
 	}
 }
 
@@ -456,7 +458,8 @@ func (l *Ledger) Interim() (results.Ledger, error) {
 }
 
 // Finish returns the final result; see state.summarize for what counts as lost. consumedAll says for each group whether
-// the target reported that it has nothing more for the group, after the read-back if there was one. More entries may be imported afterwards.
+// the target reported that it has nothing more for the group, after the read-back if there was one. More entries may be
+// imported afterwards.
 func (l *Ledger) Finish(consumedAll []bool) results.Ledger {
 	out := l.finish(func(sub int) bool { return consumedAll[l.subscribers[sub].group] })
 	l.markUnordered(out.Groups)

@@ -72,7 +72,8 @@ func runPlanted(t *testing.T, name, text string, b between, missed string, check
 
 // loosen returns the thresholds of a workload, each of which replaces a default check.
 func loosen(thresholds ...string) string {
-	return "thresholds: [{replacesDefault: true, threshold: " + strings.Join(thresholds, "}, {replacesDefault: true, threshold: ") + "}]"
+	return "thresholds: [{replacesDefault: true, threshold: " + strings.Join(thresholds,
+		"}, {replacesDefault: true, threshold: ") + "}]"
 }
 
 func TestDefaultAndPartialChecks(t *testing.T) {
@@ -92,10 +93,12 @@ func TestDefaultAndPartialChecks(t *testing.T) {
 		missed     string
 	}{
 		{"publish only", publish, between{}, ""},
-		{"stored but rejected", consume + "thresholds: [lost == 0]", between{flushLate, 1, 0, 9}, "send.count > 0, " + errors + ", outage.unrecovered == 0"},
+		{"stored but rejected", consume + "thresholds: [lost == 0]", between{flushLate, 1, 0, 9},
+			"send.count > 0, " + errors + ", outage.unrecovered == 0"},
 		{"all errors allowed", publish + loosen("send.errorRate <= 100%"), between{reject, 1, 0, 2}, "send.count > 0"},
 		{"half rejected", consume, between{reject, 2, 0, 9}, errors + ", outage.unrecovered == 0"},
-		{"a looser threshold adds to the default", consume + "thresholds: [a.send.errorRate <= 60%]", between{reject, 2, 0, 0.9}, errors},
+		{"a looser threshold adds to the default", consume + "thresholds: [a.send.errorRate <= 60%]",
+			between{reject, 2, 0, 0.9}, errors},
 		{"allowed in the phase", consume + loosen("a.send.errorRate <= 60%"), between{reject, 2, 0, 0.9}, ""},
 		{"allowed in another phase", consume + loosen("b.send.errorRate <= 60%"), between{reject, 2, 0, 0.9}, errors},
 		{"lost", consume, between{lose, 10, 1, 1.5}, "lost == 0, skippedOffsets == 0"},
@@ -133,7 +136,8 @@ func TestStopEarly(t *testing.T) {
 		{"duplicated == 0", "", "20/s", between{loseAck, 1, 2, 99}, 12, "send.errorRate <= 50% per 10s"},
 	} {
 		text := fmt.Sprintf("consumers: {c: {threads: 1, processing: %s}}\nphases: {a: {duration: 30s, arrivals: %s}}\n"+
-			"thresholds: [{threshold: %s, abortOnFail: true%s}]", map[string]string{"20/s": "200ms", "1500/s": "1us"}[c.rate], c.rate, c.threshold, c.options)
+			"thresholds: [{threshold: %s, abortOnFail: true%s}]", map[string]string{"20/s": "200ms", "1500/s": "1us"}[c.rate],
+			c.rate, c.threshold, c.options)
 		if c.missed == "" {
 			c.missed = c.threshold
 		}
@@ -165,7 +169,9 @@ phases: {a: {duration: 4s, arrivals: 20/s}, pause: {duration: 3s, arrivals: 0/s}
 			}
 		}
 	}
-	runPlanted(t, "never back", text, between{reject, 1, 2, 99}, "outage.unrecovered == 0", says("broker-a did not serve at the end"))
+	runPlanted(t, "never back", text, between{reject, 1, 2, 99}, "outage.unrecovered == 0",
+		says("broker-a did not serve at the end"))
 	runPlanted(t, "back in a pause", text, between{reject, 1, 2, 5}, "", says("errors during faults (40)"))
-	runPlanted(t, "allowed", text+loosen("outage.unrecovered <= 1"), between{reject, 1, 2, 99}, "", says("errors during faults (60)"))
+	runPlanted(t, "allowed", text+loosen("outage.unrecovered <= 1"), between{reject, 1, 2, 99}, "",
+		says("errors during faults (60)"))
 }

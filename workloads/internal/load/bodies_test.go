@@ -39,7 +39,11 @@ thresholds: [lost == 0, corrupt == 0, foreign == 0, disappeared == 0, acked == 2
 			if err != nil {
 				t.Fatal(err)
 			}
-			c := start(t, refbroker.Config{Broker: map[string]string{"maxMessageSize": "5500000", "brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "600000"}})
+			c := start(t, refbroker.Config{
+				Broker: map[string]string{
+					"maxMessageSize": "5500000", "brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "600000",
+				},
+			})
 			r, err := load.Run(t.Context(), configFor(t, name, []string{c.NameServer()}, plan))
 			if err != nil {
 				t.Fatal(err)

@@ -34,13 +34,18 @@ func (b twoBrokers) NewProducer(ctx context.Context, cfg driver.ProducerConfig) 
 func TestBrokers(t *testing.T) {
 	t.Parallel()
 	pass := []string{
-		"rush.send@broker-a.p99.5 < 2ms", "send@broker-b.p33.3 > 20ms", "send@broker-b.errorRate == 10%", "send@broker-a.errorRate == 0",
-		"send@broker-a.mean < 2ms per 1s", "send@broker-b.count == 180", "receive@broker-a.count == 380", "send.p45 < 2ms", "send.p55 > 20ms",
+		"rush.send@broker-a.p99.5 < 2ms", "send@broker-b.p33.3 > 20ms", "send@broker-b.errorRate == 10%",
+		"send@broker-a.errorRate == 0",
+		"send@broker-a.mean < 2ms per 1s", "send@broker-b.count == 180", "receive@broker-a.count == 380", "send.p45 < 2ms",
+		"send.p55 > 20ms",
 		"send@broker-a.byteRate >= 99KB/s", "send@broker-a.byteRate < 102KB/s per 1s", "rush.receive.byteRate > 0.18MB/s",
 	}
-	fail := []string{"send@broker-b.p95 < 1h", "send@broker-b.p50 < 2ms per 1s", "send@broker-c.count == 0", "send@broker-c.rate < 1/s per 1s"}
-	plan := parsePlan(t, "producers: {p: {count: 1, size: 1000B}}\nconsumers: {c: }\nphases: {rush: {duration: 2s, arrivals: 200/s}}\n"+
-		"thresholds: ["+strings.Join(append(pass, fail...), ", ")+"]")
+	fail := []string{
+		"send@broker-b.p95 < 1h", "send@broker-b.p50 < 2ms per 1s", "send@broker-c.count == 0", "send@broker-c.rate < 1/s per 1s",
+	}
+	plan := parsePlan(t,
+		"producers: {p: {count: 1, size: 1000B}}\nconsumers: {c: }\nphases: {rush: {duration: 2s, arrivals: 200/s}}\n"+
+			"thresholds: ["+strings.Join(append(pass, fail...), ", ")+"]")
 	tg := newTarget()
 	dir := t.TempDir()
 	w, err := results.Create(dir, &results.Run{Phases: Planned(plan)})
@@ -74,7 +79,8 @@ func TestBrokers(t *testing.T) {
 			t.Fatal(rec, err)
 		}
 		for i, th := range plan.Thresholds {
-			if got := judge.Of(plan, rec).Threshold(th); !th.Default && th.Window == 0 && th.Metric != "errorRate" && got.Passed != (i < len(pass)) {
+			if got := judge.Of(plan, rec).Threshold(th); !th.Default && th.Window == 0 && th.Metric != "errorRate" &&
+				got.Passed != (i < len(pass)) {
 				t.Errorf("killed: %v: %+v", killed, got)
 			}
 		}
@@ -86,7 +92,8 @@ func TestBrokers(t *testing.T) {
 		if got["rush.send@broker-a.p75"] != 1000 || got["rush.send@broker-b.p75"] < 21_000 {
 			t.Errorf("killed: %v: %v", killed, got)
 		}
-		if p := rec.Points[0].Brokers["broker-b"][results.OpSend]; p.Errors != 10 || p.Bytes != 1000*p.Count || p.P95 < 21_000 || p.P99 != 0 {
+		if p := rec.Points[0].Brokers["broker-b"][results.OpSend]; p.Errors != 10 || p.Bytes != 1000*p.Count ||
+			p.P95 < 21_000 || p.P99 != 0 {
 			t.Errorf("the first interval: %+v", p)
 		}
 	}

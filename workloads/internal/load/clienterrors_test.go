@@ -44,11 +44,15 @@ func TestClientErrors(t *testing.T) {
 		result      results.Result
 		want, lacks string // in the reasons and the advice
 	}{
-		{"rejected to the end", rejected, time.Hour, true, results.ResultFail, "(pull) keep failing: NO_PERMISSION: pulling is [2J forbidden", moreTime},
-		{"rejected for a while", rejected, 4 * time.Second, true, results.ResultInconclusive, "failed client requests (pull): 2;", "keep failing"},
+		{"rejected to the end", rejected, time.Hour, true, results.ResultFail,
+			"(pull) keep failing: NO_PERMISSION: pulling is [2J forbidden", moreTime},
+		{"rejected for a while", rejected, 4 * time.Second, true, results.ResultInconclusive,
+			"failed client requests (pull): 2;", "keep failing"},
 		{"rejected without harm", rejected, time.Second, false, results.ResultPass, "", "keep failing"},
-		{"no connection", driver.ClientError{Op: driver.OpPull, Text: "no route to host"}, time.Hour, true, results.ResultInconclusive, "no route to host", moreTime},
-		{"flow control", driver.ClientError{Op: driver.OpPull, Code: 2, Text: "busy"}, time.Hour, false, results.ResultPass, "", "busy"},
+		{"no connection", driver.ClientError{Op: driver.OpPull, Text: "no route to host"}, time.Hour, true,
+			results.ResultInconclusive, "no route to host", moreTime},
+		{"flow control", driver.ClientError{Op: driver.OpPull, Code: 2, Text: "busy"}, time.Hour, false, results.ResultPass,
+			"", "busy"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -120,9 +124,13 @@ func TestRejectedDuringSetup(t *testing.T) {
 		fake := newTarget()
 		fake.unready = true
 		cfg := configOf(fake, simplePlan(50, time.Second))
-		cfg.Driver = &failingTarget{fake, driver.ClientError{Op: driver.OpPull, Code: 1, Text: "no SQL92"}, 3 * time.Second, time.Hour, t.Context()}
+		cfg.Driver = &failingTarget{
+			fake, driver.ClientError{Op: driver.OpPull, Code: 1, Text: "no SQL92"}, 3 * time.Second, time.Hour, t.Context(),
+		}
 		begin := time.Now()
-		if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "no SQL92") || time.Since(begin) >= 30*time.Second { // the timeout for getting queues
+		// the timeout for getting queues
+		if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "no SQL92") ||
+			time.Since(begin) >= 30*time.Second {
 			t.Errorf("after %s: %v", time.Since(begin), err)
 		}
 	})

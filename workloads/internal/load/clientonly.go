@@ -228,7 +228,9 @@ func (co *coordinator) clientOnlyNotes() []i18n.Message {
 		notes = append(notes, i18n.Coded("clientOnly.groupsUnseen", "not measured, because this driver's protocol does not show it: "+
 			"consumer lag, and whether the groups have other members; so a missing message counts as not consumed, not as lost"))
 	}
-	if !co.plan.ConsumesOnly() && slices.ContainsFunc(co.groups, func(g *consumerGroup) bool { return g.sharing.lists > 0 && !g.sharing.ownSeen }) {
+	if !co.plan.ConsumesOnly() && slices.ContainsFunc(co.groups, func(g *consumerGroup) bool {
+		return g.sharing.lists > 0 && !g.sharing.ownSeen
+	}) {
 		notes = append(notes, i18n.Coded("clientOnly.membersUnseen", "not measured, because the brokers do not list this "+
 			"driver's consumers: whether the groups have other members like them; what those received would count as lost"))
 	}

@@ -56,7 +56,9 @@ func BenchmarkPacing(b *testing.B) {
 // TestTargetsClock: a timed message is due by the clock of the broker that delivers it.
 func TestTargetsClock(t *testing.T) {
 	t.Parallel()
-	for ahead, want := range map[time.Duration]time.Duration{0: 0, ms / 2: 0, 100 * ms: 100 * ms, -3 * time.Second: -3 * time.Second} {
+	for ahead, want := range map[time.Duration]time.Duration{
+		0: 0, ms / 2: 0, 100 * ms: 100 * ms, -3 * time.Second: -3 * time.Second,
+	} {
 		tg := newTarget()
 		plan := simplePlan(10, time.Second)
 		plan.Producers[0].Delay = workloads.Delay{After: workloads.Dist{Kind: workloads.DistFixed, A: 1e6}, Share: 1}

@@ -222,7 +222,8 @@ func TestWriteOnlyBroker(t *testing.T) {
 	c := start(t, refbroker.Config{Broker: map[string]string{"brokerPermission": "2"}})
 	plan := shop(50)
 	plan.Phases = plan.Phases[:1]
-	if _, err := load.Run(t.Context(), configFor(t, wire.Name, []string{c.NameServer()}, plan)); err == nil || !strings.Contains(err.Error(), "brokerPermission") {
+	if _, err := load.Run(t.Context(), configFor(t, wire.Name, []string{c.NameServer()}, plan)); err == nil ||
+		!strings.Contains(err.Error(), "brokerPermission") {
 		t.Errorf("got %v, want an error that names brokerPermission", err)
 	}
 }

@@ -21,7 +21,8 @@ func (co *coordinator) readsBacklog() bool {
 
 // knowsOutstanding reports whether the ledger knows all deliveries that are still to come.
 func (co *coordinator) knowsOutstanding() bool {
-	return co.readsBacklog() || (!co.plan.ConsumesOnly() && !slices.ContainsFunc(co.plan.Producers, func(p workloads.Producer) bool { return p.OneWay }))
+	return co.readsBacklog() ||
+		(!co.plan.ConsumesOnly() && !slices.ContainsFunc(co.plan.Producers, func(p workloads.Producer) bool { return p.OneWay }))
 }
 
 // readBacklogs passes the positions of all groups to the ledger.

@@ -137,7 +137,9 @@ thresholds: [first.send.rate >= 200/s per 1s, next.receive.p99 <= 100ms per 1s, 
 		}
 		r := (&testFleet{size: generators}).run(t, cfg, nil)
 		l := &r.Ledger
-		o = outcome{Ledger: [...]int64{l.Sent, l.Acked, l.Failed, l.Received, l.Lost, l.Duplicated, l.Foreign}, Rejections: r.Rejections}
+		o = outcome{
+			Ledger: [...]int64{l.Sent, l.Acked, l.Failed, l.Received, l.Lost, l.Duplicated, l.Foreign}, Rejections: r.Rejections,
+		}
 		for p, op := range r.Operations {
 			o.Operations = append(o.Operations, fmt.Sprint(p.Name, op.Name, op.Group, op.Planned, op.Count, op.Errors, op.Latency.Count))
 		}
@@ -208,7 +210,8 @@ func TestOneLateGenerator(t *testing.T) {
 	f := &testFleet{size: 3, adjust: func(i int, cfg *Config) { cfg.Clock = plainClock{late: time.Duration(i%2) * 5 * ms} }}
 	r := f.run(t, configOf(newTarget(), plan), nil)
 	cause := r.Verdict.Cause()
-	if r.Verdict.Status != results.Invalid || !strings.HasSuffix(cause.Problem().Text, "on generator 1 (pod-1)") || cause.Code != "advice" {
+	if r.Verdict.Status != results.Invalid || !strings.HasSuffix(cause.Problem().Text, "on generator 1 (pod-1)") ||
+		cause.Code != "advice" {
 		t.Errorf("%s: %s", r.Verdict.Status, cause)
 	}
 	if late := []int64{r.Generators[0].Usage.Lateness.Max, r.Generators[1].Usage.Lateness.Max}; late[0] != 0 || late[1] < 5000 {
@@ -240,7 +243,8 @@ func TestGeneratorDies(t *testing.T) {
 		f.conns[1].Close()
 	})
 	cause := r.Verdict.Cause()
-	if r.Verdict.Status != results.Incomplete || cause.Code != "generator.died" || !strings.HasPrefix(cause.Text, "generator 1 (pod-1)") {
+	if r.Verdict.Status != results.Incomplete || cause.Code != "generator.died" ||
+		!strings.HasPrefix(cause.Text, "generator 1 (pod-1)") {
 		t.Errorf("%+v", r.Verdict)
 	}
 	// The others have sent for 2.5 s, and the dead one has reported 2 s.
@@ -283,7 +287,8 @@ func TestStalledGeneratorDoesNotStallTheTimeline(t *testing.T) {
 		}
 	}
 	// The stall begins in the second interval, whose rest is reported in the fourth.
-	if !slices.Equal(acked, []int64{200, acked[1], 100, 500 - acked[1], 200}) || r.Ledger.Received != 1000 || r.Verdict.Status != results.Valid {
+	if !slices.Equal(acked, []int64{200, acked[1], 100, 500 - acked[1], 200}) || r.Ledger.Received != 1000 ||
+		r.Verdict.Status != results.Valid {
 		t.Errorf("acknowledged by interval: %d; %+v, %+v", acked, r.Ledger, r.Verdict)
 	}
 }

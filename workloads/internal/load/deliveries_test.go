@@ -68,12 +68,14 @@ func TestFirstDeliveryMayBeARedelivery(t *testing.T) {
 	runLocalAndRemote(t, `
 consumers: {c: {mode: pop, invisible: 5s, members: 2}}
 phases: {load: {duration: 1s, arrivals: 200/s}}
-thresholds: [receive.p99 <= 3s]`, func(tg *target, cfg *Config) { cfg.Driver = lostPops{tg} }, func(t *testing.T, r *results.Run) {
-		op := operation(t, r, "load", results.OpReceive)
-		if r.Ledger.Received != 200 || op.Count != 200 || op.Latency.Count != 200 || *op.Latency.P99/10_000 != 500 || r.Thresholds[0].Passed {
-			t.Errorf("%+v, %+v, %+v", op, r.Ledger, r.Thresholds)
-		}
-	})
+thresholds: [receive.p99 <= 3s]`, func(tg *target, cfg *Config) { cfg.Driver = lostPops{tg} },
+		func(t *testing.T, r *results.Run) {
+			op := operation(t, r, "load", results.OpReceive)
+			if r.Ledger.Received != 200 || op.Count != 200 || op.Latency.Count != 200 || *op.Latency.P99/10_000 != 500 ||
+				r.Thresholds[0].Passed {
+				t.Errorf("%+v, %+v, %+v", op, r.Ledger, r.Thresholds)
+			}
+		})
 }
 
 // A message is received once, also if members in different generators get it.
@@ -83,7 +85,8 @@ func TestRepeatedDeliveryCountsOnce(t *testing.T) {
 	runLocalAndRemote(t, `
 consumers: {c: {members: 2, threads: 1, processing: 1ms, churn: {every: 1s, for: 200ms}}}
 phases: {load: {duration: 3s, arrivals: 100/s}}`, twice, func(t *testing.T, r *results.Run) {
-		if op := operation(t, r, "load", results.OpReceive); op.Planned != 300 || op.Count != 300 || op.Latency.Count != 300 || r.Ledger.Received != 300 {
+		if op := operation(t, r, "load", results.OpReceive); op.Planned != 300 || op.Count != 300 ||
+			op.Latency.Count != 300 || r.Ledger.Received != 300 {
 			t.Errorf("%+v, %+v", op, r.Ledger)
 		}
 	})

@@ -123,7 +123,9 @@ func (co *coordinator) readDeadLetters() (unread []bool) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), deadLetterTimeout)
-		err := co.admin.deadLetters.DeadLetters(ctx, co.layout.Name(c.Name), func(r *driver.Received) { co.collector.ledger.RecordDeadLetter(g, r) })
+		err := co.admin.deadLetters.DeadLetters(ctx, co.layout.Name(c.Name), func(r *driver.Received) {
+			co.collector.ledger.RecordDeadLetter(g, r)
+		})
 		cancel()
 		if err != nil {
 			unread[g] = true

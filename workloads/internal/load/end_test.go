@@ -29,7 +29,8 @@ func TestDrain(t *testing.T) {
 		{"ends when all is received", 0, nil, 1250 * time.Millisecond, 1350 * time.Millisecond, 0, false},
 		{"waits for a slow consumer", 30 * time.Millisecond, nil, 3100 * time.Millisecond, 3400 * time.Millisecond, 0, false},
 		{"gives up on what is lost", 0, map[int64]anomaly{40: lose}, 11 * time.Second, 11050 * time.Millisecond, 1, false},
-		{"gives up on what a broadcast has not got", 0, map[int64]anomaly{40: lose}, 11 * time.Second, 11050 * time.Millisecond, 0, true},
+		{"gives up on what a broadcast has not got", 0, map[int64]anomaly{40: lose}, 11 * time.Second,
+			11050 * time.Millisecond, 0, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -140,7 +141,9 @@ func TestEndsEarly(t *testing.T) {
 			cancel(errors.New("terminated"))
 		}, "stopped after 3s: terminated"},
 		{"death", func(_ *Config, _ context.CancelCauseFunc, exits chan profiles.Exit) {
-			exits <- profiles.Exit{Node: profiles.Node{Name: "broker-a", Log: "broker-a.log"}, At: time.Now(), Err: errors.New("killed by signal 9")}
+			exits <- profiles.Exit{
+				Node: profiles.Node{Name: "broker-a", Log: "broker-a.log"}, At: time.Now(), Err: errors.New("killed by signal 9"),
+			}
 		}, "broker-a died 3s into the run (killed by signal 9): its log is broker-a.log"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -191,7 +194,8 @@ func TestSinkFailureEndsTheRun(t *testing.T) {
 	cfg := configOf(tg, simplePlan(100, 10*time.Second))
 	cfg.Out = &memorySink{fail: 2}
 	run(t, cfg, tg, func(r *results.Run) {
-		if r.Verdict.Status != results.Incomplete || !strings.Contains(r.Verdict.Reasons[0], "could not be written 2s into the run (no space left on device)") {
+		if r.Verdict.Status != results.Incomplete ||
+			!strings.Contains(r.Verdict.Reasons[0], "could not be written 2s into the run (no space left on device)") {
 			t.Errorf("verdict %+v", r.Verdict)
 		}
 		if n := operation(t, r, "rush", results.OpSend).Planned; n < 200 || n > 202 {
@@ -218,7 +222,8 @@ func TestEndBeforeAMemberIsBack(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.Verdict.Status != results.Valid || len(r.Events) != 1 || !strings.Contains(r.Events[0].Result, "the run ended before the new members had queues") {
+		if r.Verdict.Status != results.Valid || len(r.Events) != 1 ||
+			!strings.Contains(r.Events[0].Result, "the run ended before the new members had queues") {
 			t.Errorf("%+v, %+v", r.Verdict, r.Events)
 		}
 	})
@@ -251,7 +256,10 @@ func TestMembersKeepTheirTimes(t *testing.T) {
 		for _, ev := range r.Events {
 			got = append(got, fmt.Sprintf("%d s, %v: %s", (ev.AtMillis+ev.TookMillis)/1000, ev.Failed, ev.Result))
 		}
-		want := []string{"3 s, false: 3 members now, 2 before", "3 s, false: 1 members now, 3 before", "15 s, false: 2 members now, 1 before; the run ended before the new members had queues"}
+		want := []string{
+			"3 s, false: 3 members now, 2 before", "3 s, false: 1 members now, 3 before",
+			"15 s, false: 2 members now, 1 before; the run ended before the new members had queues",
+		}
 		if d := cmp.Diff(want, got); d != "" || r.Verdict.Status != results.Valid {
 			t.Errorf("%+v, events (-want +got):\n%s", r.Verdict, d)
 		}
@@ -262,7 +270,9 @@ func TestMembersKeepTheirTimes(t *testing.T) {
 func TestDrainIgnoresStalls(t *testing.T) {
 	t.Parallel()
 	var d drain
-	for _, at := range []time.Duration{10 * time.Second, 10*time.Second + shortRound, 70 * time.Second, 70*time.Second + shortRound} {
+	for _, at := range []time.Duration{
+		10 * time.Second, 10*time.Second + shortRound, 70 * time.Second, 70*time.Second + shortRound,
+	} {
 		d.addWaitTime(at)
 	}
 	if want := 2*shortRound + maxDrainStep; d.waited != want {
@@ -281,7 +291,8 @@ func TestInterruptionAbandonsSends(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := operation(t, r, "rush", results.OpSend).Errors; len(got) != 1 || got["abandoned"] != r.Ledger.Sent || r.Imbalances() != nil {
+		if got := operation(t, r, "rush", results.OpSend).Errors; len(got) != 1 || got["abandoned"] != r.Ledger.Sent ||
+			r.Imbalances() != nil {
 			t.Errorf("errors %v of %+v", got, r.Ledger)
 		}
 	})

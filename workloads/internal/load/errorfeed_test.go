@@ -30,7 +30,8 @@ func TestShowErrors(t *testing.T) {
 		}
 		// The errors of the last round in a second may be shown in the next one.
 		first := regexp.MustCompile(`01 client error \(pull\) ×1(39|4[0-3]): NO_PERMISSION: not for you$`)
-		if len(lines) != 2 || !first.MatchString(lines[0]) || !strings.Contains(lines[1], "02 client error (pull) ×") || sumShown(lines) != 215 {
+		if len(lines) != 2 || !first.MatchString(lines[0]) || !strings.Contains(lines[1], "02 client error (pull) ×") ||
+			sumShown(lines) != 215 {
 			t.Errorf("got %q", lines)
 		}
 	})
@@ -75,7 +76,8 @@ func TestErrorFeedIsBounded(t *testing.T) {
 	}
 	var lines []string
 	showErrors(f.Totals(), newTarget(), func(m i18n.Message) { lines = append(lines, m.Text) })
-	if len(lines) != maxFeedKinds+1 || !strings.HasSuffix(lines[0], "(send) ×11: timeout") || !strings.HasSuffix(lines[maxFeedKinds], "×95") {
+	if len(lines) != maxFeedKinds+1 || !strings.HasSuffix(lines[0], "(send) ×11: timeout") ||
+		!strings.HasSuffix(lines[maxFeedKinds], "×95") {
 		t.Errorf("got %q", lines)
 	}
 }

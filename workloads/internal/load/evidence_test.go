@@ -124,7 +124,8 @@ func TestEvidenceOfLoss(t *testing.T) {
 		{"no lag is left", push, lose, hasOnlyLag, "FAIL, lost 1, unaccounted 0"},
 		{"no lag is left, and the read is denied", push, lose, fails(driver.ErrForbidden), "FAIL, lost 1, unaccounted 0"},
 		{"only idle time", pop, lose, hasNothing, "INCONCLUSIVE, lost 0, unaccounted 1: let the run read its messages back"},
-		{"a failed read", pop, lose, fails(errors.New("busy")), "INCONCLUSIVE, lost 0, unaccounted 1: make sure that all brokers can be read"},
+		{"a failed read", pop, lose, fails(errors.New("busy")),
+			"INCONCLUSIVE, lost 0, unaccounted 1: make sure that all brokers can be read"},
 
 		{"left as planned", away, noAnomaly, reads, "PASS, lost 0, unaccounted 0"},
 		{"left as planned, and discarded", away, lose, reads, "FAIL, lost 1, unaccounted 0"},
@@ -134,7 +135,8 @@ func TestEvidenceOfLoss(t *testing.T) {
 		{"only sent, and discarded", load, lose, reads, "FAIL, lost 1, unaccounted 0"},
 		{"only sent, and one read times out", load, noAnomaly, failsOnce, "PASS, lost 0, unaccounted 0"},
 		{"only sent, and half read", load, noAnomaly, fails(errors.New("busy")), "INCONCLUSIVE, lost 0, unaccounted 50: make sure"},
-		{"only sent, and the topic is gone", load, noAnomaly, fails(driver.ErrNoTopic), "INCONCLUSIVE, lost 0, unaccounted 50: make sure"},
+		{"only sent, and the topic is gone", load, noAnomaly, fails(driver.ErrNoTopic),
+			"INCONCLUSIVE, lost 0, unaccounted 50: make sure"},
 		{"only sent, without a reader", load, lose, hasNothing, "PASS, lost 0, unaccounted 100, for sends only"},
 		{"only sent, without the right", load, lose, fails(driver.ErrForbidden), "PASS, lost 0, unaccounted 51, for sends only"},
 

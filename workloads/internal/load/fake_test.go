@@ -444,5 +444,8 @@ func simplePlan(rate float64, d time.Duration) *workloads.Plan {
 }
 
 func configOf(t *target, plan *workloads.Plan) Config {
-	return Config{Plan: plan, Driver: t, Admin: fakeAdmin{t: t}, RunID: "20260101T000000Z-simple-fake", Clock: plainClock{}, Log: slog.New(slog.DiscardHandler)}
+	return Config{
+		Plan: plan, Driver: t, Admin: fakeAdmin{t: t}, RunID: "20260101T000000Z-simple-fake", Clock: plainClock{},
+		Log: slog.New(slog.DiscardHandler),
+	}
 }

@@ -42,14 +42,16 @@ func (ef *Effect) qualify(f *results.Fault, lasted time.Duration) {
 		f.AddNotes(ef.Damage()...)
 	}
 	if ef.Uncertainty > maxUnstatedUncertainty {
-		f.AddNotes(i18n.Coded("fault.uncertain", "injecting the fault took %s, which the times of its steps include, but not its outages",
+		f.AddNotes(i18n.Coded("fault.uncertain",
+			"injecting the fault took %s, which the times of its steps include, but not its outages",
 			ef.Uncertainty.Round(time.Millisecond)))
 	}
 	if !ef.DeletedPod {
 		return
 	}
 	if f.Action == string(faults.Kill) {
-		f.AddNotes(i18n.Coded("fault.podKilled", "the pod was deleted, which is no crash: Kubernetes sends SIGTERM, and SIGKILL 1 to 2 s later"))
+		f.AddNotes(i18n.Coded("fault.podKilled",
+			"the pod was deleted, which is no crash: Kubernetes sends SIGTERM, and SIGKILL 1 to 2 s later"))
 	}
 	if f.ForMillis > 0 {
 		f.AddNotes(i18n.Coded("fault.podReplaced", "Kubernetes replaces a deleted pod at once, so the fault lasted %s and not %s",
@@ -335,7 +337,8 @@ func (co *coordinator) chooseTarget(ctx context.Context, f *faults.Fault) (failo
 	if err != nil && f.ByRole() {
 		return failover.Target{}, i18n.CodedErrorf("fault.noTarget", "looking for %s: %w", i18n.Term(f.Target), err)
 	}
-	return failover.ChooseTarget(f.Target, co.cfg.Nodes(), roles, rand.New(rand.NewPCG(co.plan.Seed, uint64(co.clock.Elapsed()/faultLead))))
+	return failover.ChooseTarget(f.Target, co.cfg.Nodes(), roles,
+		rand.New(rand.NewPCG(co.plan.Seed, uint64(co.clock.Elapsed()/faultLead))))
 }
 
 func (co *coordinator) newFaultMonitor() *failover.Monitor {

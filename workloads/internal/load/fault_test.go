@@ -31,7 +31,8 @@ func (t fakeCluster) Roles(context.Context) (*profiles.Roles, error) {
 		return new(profiles.Roles), t.err
 	}
 	return &profiles.Roles{Leader: "c:1", Groups: []profiles.Group{
-		{Name: "broker-a", Master: "a:1", Replicas: []profiles.Replica{{Address: "a:1"}, {Address: "a:2", ID: 1}, {Address: "a:3", ID: 2}}},
+		{Name: "broker-a", Master: "a:1",
+			Replicas: []profiles.Replica{{Address: "a:1"}, {Address: "a:2", ID: 1}, {Address: "a:3", ID: 2}}},
 		{Name: "broker-b", Master: "b:1", Replicas: []profiles.Replica{{Address: "b:1"}}},
 	}}, nil
 }
@@ -49,7 +50,10 @@ func (fakeCluster) nodes() []profiles.Node {
 }
 
 func (t fakeCluster) choose(seed uint64, target string) (failover.Target, error) {
-	co := &coordinator{cfg: Config{Faults: t, Nodes: t.nodes}, plan: &workloads.Plan{Seed: seed}, clock: clock.NewRun(plainClock{}, new(workloads.Plan))}
+	co := &coordinator{
+		cfg: Config{Faults: t, Nodes: t.nodes}, plan: &workloads.Plan{Seed: seed}, clock: clock.NewRun(plainClock{},
+			new(workloads.Plan)),
+	}
 	co.clock.SetStart(time.Now())
 	return co.chooseTarget(context.Background(), &faults.Fault{Action: faults.Kill, Target: target})
 }
@@ -65,13 +69,20 @@ func TestChooseTarget(t *testing.T) {
 		want   failover.Target
 		wrong  string
 	}{
-		{"any slave", nil, failover.Target{Name: "broker-a-3", Address: "a:3", Role: "slave", Broker: "broker-a", Master: "a:1", Replicas: a, Controller: "c:1"}, ""},
-		{"master of broker-b", nil, failover.Target{Name: "broker-b", Address: "b:1", Role: "master", Broker: "broker-b", Master: "b:1", Replicas: []string{"b:1"}, Controller: "c:1"}, ""},
-		{"controller follower", nil, failover.Target{Name: "controller-3", Address: "c:3", Role: "controller follower", Broker: "broker-a", Master: "a:1", Replicas: a, Controller: "c:1"}, ""},
+		{"any slave", nil,
+			failover.Target{Name: "broker-a-3", Address: "a:3", Role: "slave", Broker: "broker-a", Master: "a:1", Replicas: a,
+				Controller: "c:1"}, ""},
+		{"master of broker-b", nil,
+			failover.Target{Name: "broker-b", Address: "b:1", Role: "master", Broker: "broker-b", Master: "b:1",
+				Replicas: []string{"b:1"}, Controller: "c:1"}, ""},
+		{"controller follower", nil,
+			failover.Target{Name: "controller-3", Address: "c:3", Role: "controller follower", Broker: "broker-a", Master: "a:1",
+				Replicas: a, Controller: "c:1"}, ""},
 		{"broker-b", silent, failover.Target{Name: "broker-b", Address: "b:1"}, ""},
 		{"any master", silent, failover.Target{}, "looking for any master: no response"},
-		{"slave of broker-b", nil, failover.Target{}, "there is no slave of broker-b now; there are controller-1 controller leader, controller-2, " +
-			"controller-3 controller follower, broker-a-1 master, broker-a-2, broker-a-3 slave, broker-b master"},
+		{"slave of broker-b", nil, failover.Target{},
+			"there is no slave of broker-b now; there are controller-1 controller leader, controller-2, " +
+				"controller-3 controller follower, broker-a-1 master, broker-a-2, broker-a-3 slave, broker-b master"},
 	} {
 		got, err := fakeCluster{err: tt.err}.choose(1, tt.target)
 		if !reflect.DeepEqual(got, tt.want) {
@@ -249,7 +260,8 @@ phases:
 	if diff := cmp.Diff(want, got) + cmp.Diff(wantLive, gotLive); diff != "" {
 		t.Errorf("(-one process +generators):\n%s", diff)
 	}
-	if got.Gap[results.GapClient] < 700 || got.Gap[results.GapConsume] < 700 || got.MissingCount != 3 || got.Missing[0].Broker != "broker-a" ||
+	if got.Gap[results.GapClient] < 700 || got.Gap[results.GapConsume] < 700 || got.MissingCount != 3 ||
+		got.Missing[0].Broker != "broker-a" ||
 		got.ForMillis != 2000 || len(got.Notes) != 3 || len(gotLive) < 4 {
 		t.Errorf("%+v\n%+v", got, gotLive)
 	}

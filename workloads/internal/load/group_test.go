@@ -23,7 +23,8 @@ func TestLeavingWithoutCommit(t *testing.T) {
 	plan.Consumers[0].Members = 3
 	plan.Phases[0].Events = []workloads.Event{{At: time.Second, Members: map[string]int{"billing": 1}}}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
-		if len(r.Events) != 1 || !strings.HasPrefix(r.Events[0].Result, "1 members now, 3 before; billing-") || r.Verdict.Status != results.Valid {
+		if len(r.Events) != 1 || !strings.HasPrefix(r.Events[0].Result, "1 members now, 3 before; billing-") ||
+			r.Verdict.Status != results.Valid {
 			t.Errorf("events %+v, %+v", r.Events, r.Verdict)
 		}
 	})
@@ -72,7 +73,8 @@ func TestJoinWhileBrokerIsDown(t *testing.T) {
 			})
 		}
 		run(t, cfg, tg, func(r *results.Run) {
-			if len(r.Events) != 1 || r.Events[0].TookMillis/1000 != c.took || r.Events[0].Result != c.result || r.Verdict.Status != results.Valid {
+			if len(r.Events) != 1 || r.Events[0].TookMillis/1000 != c.took || r.Events[0].Result != c.result ||
+				r.Verdict.Status != results.Valid {
 				t.Errorf("events %+v, %+v", r.Events, r.Verdict)
 			}
 		})

@@ -61,7 +61,8 @@ func (co *coordinator) guardNotes() (notes []i18n.Message) {
 	for _, g := range co.groups {
 		if g.isGuarded() && workloads.SelectedTags(g.spec.Tags) != nil {
 			notes = append(notes, i18n.Coded("group.unfiltered", "consumer group %s received all tags and filtered them itself, "+
-				"because the broker's filter would skip the messages of others; --set allowSharedGroups=%s allows that", g.name(), g.spec.Name))
+				"because the broker's filter would skip the messages of others; --set allowSharedGroups=%s allows that", g.name(),
+				g.spec.Name))
 		}
 	}
 	return notes

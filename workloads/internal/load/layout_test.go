@@ -40,7 +40,10 @@ func TestMatcher(t *testing.T) {
 		plan.Consumers = []workloads.Consumer{{Topic: "orders", SQL: expression}}
 		return layout.New(c).LedgerConfig().Groups[0].Match
 	}
-	for expression, known := range map[string]bool{"amount": true, "TAGS amount": true, "": false, "KEYS": false, "amount colour": true, "amount KEYS": false, "__STARTDELIVERTIME": false, "(": false} {
+	for expression, known := range map[string]bool{
+		"amount": true, "TAGS amount": true, "": false, "KEYS": false, "amount colour": true, "amount KEYS": false,
+		"__STARTDELIVERTIME": false, "(": false,
+	} {
 		match := matcher(expression)
 		if (match != nil) != known {
 			t.Errorf("%q: can be told is %v", expression, match != nil)

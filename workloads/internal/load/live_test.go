@@ -53,7 +53,8 @@ func TestLiveTimeline(t *testing.T) {
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("(-want +got):\n%s", diff)
 		}
-		if l := out.points[len(out.points)-1].Ledger; l["acked"] != r.Ledger.Acked || l["received"] != r.Ledger.Received || l["acked"] == 0 {
+		if l := out.points[len(out.points)-1].Ledger; l["acked"] != r.Ledger.Acked || l["received"] != r.Ledger.Received ||
+			l["acked"] == 0 {
 			t.Errorf("the last interval has %v of %+v", l, r.Ledger)
 		}
 	})

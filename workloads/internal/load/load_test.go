@@ -99,9 +99,13 @@ func TestPlantAndFind(t *testing.T) {
 		}},
 		{"foreign messages", map[int64]anomaly{21: foreign}, results.KindForeign, func(l *results.Ledger) { l.Foreign = 10 }},
 		{"messages never sent", map[int64]anomaly{21: phantom}, results.KindForeign, func(l *results.Ledger) { l.Foreign = 10 }},
-		{"everything", map[int64]anomaly{2: lose, 5: duplicate, 9: corrupt, 11: delay, 13: loseAck, 17: reject, 23: foreign}, "", func(l *results.Ledger) {
-			*l = results.Ledger{Sent: sent, Acked: sent - 20, Failed: 10, Unknown: 10, Received: sent - 20, Lost: 10, Duplicated: 10, OutOfOrder: 10, Corrupt: 10, Foreign: 10, UnknownReceived: 10}
-		}},
+		{"everything", map[int64]anomaly{2: lose, 5: duplicate, 9: corrupt, 11: delay, 13: loseAck, 17: reject, 23: foreign},
+			"", func(l *results.Ledger) {
+				*l = results.Ledger{
+					Sent: sent, Acked: sent - 20, Failed: 10, Unknown: 10, Received: sent - 20, Lost: 10, Duplicated: 10,
+					OutOfOrder: 10, Corrupt: 10, Foreign: 10, UnknownReceived: 10,
+				}
+			}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -128,7 +132,8 @@ func TestPlantAndFind(t *testing.T) {
 				if d := cmp.Diff(want, got); d != "" {
 					t.Errorf("ledger (-want +got):\n%s", d)
 				}
-				if total := int(got.Lost + got.Duplicated + got.OutOfOrder + got.Corrupt + got.Foreign); len(violations) != min(total, results.MaxViolations) {
+				if total := int(got.Lost + got.Duplicated + got.OutOfOrder + got.Corrupt + got.Foreign); len(violations) != min(total,
+					results.MaxViolations) {
 					t.Errorf("%d violations are named, %d counted", len(violations), total)
 				}
 				for _, v := range violations {
@@ -277,7 +282,9 @@ func TestMissedByGeneratorLag(t *testing.T) {
 			t.Parallel()
 			tg := newTarget()
 			plan := simplePlan(1000, 10*time.Second)
-			plan.Thresholds = []workloads.Threshold{windowed("rush", "p90", "<=", 10_000, "us", 250*time.Millisecond), windowed("rush", "p99.9", "<=", 10_000, "us", 0)}
+			plan.Thresholds = []workloads.Threshold{
+				windowed("rush", "p90", "<=", 10_000, "us", 250*time.Millisecond), windowed("rush", "p99.9", "<=", 10_000, "us", 0),
+			}
 			cfg := configOf(tg, plan)
 			if c.late {
 				cfg.Clock = stallingClock{from: midnight.Add(4100 * time.Millisecond), to: midnight.Add(4150 * time.Millisecond)}
@@ -294,7 +301,8 @@ func TestMissedByGeneratorLag(t *testing.T) {
 				if r.Thresholds[0].Passed || r.Thresholds[1].Passed {
 					t.Errorf("thresholds %+v", r.Thresholds)
 				}
-				if blamed := strings.Contains(strings.Join(r.Verdict.Reasons, "\n"), "only because the generator was late, by"); r.Verdict.Status != c.want || blamed != (c.want == results.Invalid) {
+				if blamed := strings.Contains(strings.Join(r.Verdict.Reasons, "\n"),
+					"only because the generator was late, by"); r.Verdict.Status != c.want || blamed != (c.want == results.Invalid) {
 					t.Errorf("verdict %+v", r.Verdict)
 				}
 			})
@@ -383,7 +391,8 @@ func TestTagsAndGroups(t *testing.T) {
 	}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if want := 1000 + paid - lost; r.Ledger.Received != want || r.Ledger.Lost != lost || r.Ledger.Duplicated != 0 {
-			t.Errorf("received %d (want %d), lost %d (want %d), duplicated %d", r.Ledger.Received, want, r.Ledger.Lost, lost, r.Ledger.Duplicated)
+			t.Errorf("received %d (want %d), lost %d (want %d), duplicated %d", r.Ledger.Received, want, r.Ledger.Lost, lost,
+				r.Ledger.Duplicated)
 		}
 		receive := operation(t, r, "rush", results.OpReceive)
 		if receive.Planned != 1000+paid || receive.Count != 1000+paid-lost {
@@ -429,12 +438,16 @@ func TestThresholds(t *testing.T) {
 		{workloads.Threshold{Op: "send", Metric: "rate", Cmp: ">=", Value: 495, Unit: "/s"}, "495/s of 500/s offered", true},
 		{workloads.Threshold{Op: "send", Metric: "errorRate", Cmp: "<=", Value: 0.01, Unit: "ratio"}, "1%", true},
 		{workloads.Threshold{Op: "send", Metric: "errorRate", Cmp: "<", Value: 0.01, Unit: "ratio"}, "1%", false},
-		{workloads.Threshold{Op: "send", Metric: "p99.9", Cmp: "<", Value: 1e6, Unit: "us"}, "n/a: 1% of the messages had errors", false},
+		{workloads.Threshold{Op: "send", Metric: "p99.9", Cmp: "<", Value: 1e6, Unit: "us"},
+			"n/a: 1% of the messages had errors", false},
 		{workloads.Threshold{Op: "send", Metric: "max", Cmp: "<", Value: 1e6, Unit: "us"}, "n/a: 1% of the messages had errors", false},
 		{workloads.Threshold{Op: "receive", Metric: "p90", Cmp: "<", Value: 1e6, Unit: "us"}, "1 ms", true},
-		{workloads.Threshold{Op: "receive", Metric: "max", Cmp: "<", Value: 1e6, Unit: "us"}, "not received: 1.01% of the messages", false},
-		{workloads.Threshold{Op: "receive", Metric: "p99.9", Cmp: "<", Value: 1e6, Unit: "us", Window: 2 * time.Second}, "not received: 1.01% of the messages", false},
-		{workloads.Threshold{Op: "send", Metric: "p99.99", Cmp: "<", Value: 1e6, Unit: "us"}, "p99.99 needs 10000 samples, and there are 2000", false},
+		{workloads.Threshold{Op: "receive", Metric: "max", Cmp: "<", Value: 1e6, Unit: "us"},
+			"not received: 1.01% of the messages", false},
+		{workloads.Threshold{Op: "receive", Metric: "p99.9", Cmp: "<", Value: 1e6, Unit: "us", Window: 2 * time.Second},
+			"not received: 1.01% of the messages", false},
+		{workloads.Threshold{Op: "send", Metric: "p99.99", Cmp: "<", Value: 1e6, Unit: "us"},
+			"p99.99 needs 10000 samples, and there are 2000", false},
 		{workloads.Threshold{Phase: "drain", Op: "send", Metric: "p50", Cmp: "<", Value: 1e6, Unit: "us"}, "not measured", false},
 		{workloads.Threshold{Op: "receive", Metric: "count", Cmp: "!=", Value: 1980}, "1960", true},
 		{workloads.Threshold{Metric: "lost", Cmp: "==", Value: 0}, "20", false},
@@ -445,7 +458,8 @@ func TestThresholds(t *testing.T) {
 		want = append(want, results.Threshold{Expression: c.t.Text, Actual: c.actual, Passed: c.passed})
 	}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
-		if d := cmp.Diff(want, r.Thresholds, cmpopts.IgnoreFields(results.Threshold{}, "ActualCode", "Open", "Blame", "Advice")); d != "" {
+		if d := cmp.Diff(want, r.Thresholds,
+			cmpopts.IgnoreFields(results.Threshold{}, "ActualCode", "Open", "Blame", "Advice")); d != "" {
 			t.Errorf("(-want +got):\n%s", d)
 		}
 	})
@@ -472,7 +486,9 @@ func TestLossesShowInErrorRate(t *testing.T) {
 	tg := newTarget()
 	plan := simplePlan(500, 2*time.Second)
 	tg.plant = every(map[int64]anomaly{2: lose, 13: loseAck, 19: flushLate})
-	plan.Thresholds = []workloads.Threshold{{Text: "receive.errorRate <= 0%", Op: results.OpReceive, Metric: "errorRate", Cmp: "<=", Unit: "ratio"}}
+	plan.Thresholds = []workloads.Threshold{
+		{Text: "receive.errorRate <= 0%", Op: results.OpReceive, Metric: "errorRate", Cmp: "<=", Unit: "ratio"},
+	}
 	run(t, configOf(tg, plan), tg, func(r *results.Run) {
 		if got := r.Thresholds[0]; got.Passed || got.Actual != "1%" {
 			t.Errorf("%+v, want 1%%", got)
@@ -518,7 +534,8 @@ func TestFewSamplesAreNoted(t *testing.T) {
 		if send.Latency.P50 == nil || send.Latency.P90 == nil || send.Latency.P99 != nil || send.Latency.P999 != nil {
 			t.Errorf("latency of 50 messages %+v", send.Latency)
 		}
-		if v := r.Verdict; v.Status != results.Valid || len(v.Reasons) != 1 || !strings.Contains(v.Reasons[0], "phase rush has only 50 acknowledged messages") {
+		if v := r.Verdict; v.Status != results.Valid || len(v.Reasons) != 1 ||
+			!strings.Contains(v.Reasons[0], "phase rush has only 50 acknowledged messages") {
 			t.Errorf("verdict %+v", v)
 		}
 	})

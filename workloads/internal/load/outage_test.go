@@ -75,7 +75,8 @@ thresholds: [outage.max <= 2s, outage.consumers.count == 1]
 				got = append(got, missed.Expression)
 			}
 			want := []string{
-				string(results.Valid) + " 10s", "missing 3, redelivered 1, duplicated 0", "producers broker-a 3000", "consumers broker-a 3000",
+				string(results.Valid) + " 10s", "missing 3, redelivered 1, duplicated 0", "producers broker-a 3000",
+				"consumers broker-a 3000",
 				"route: broker-a has no writable master in the route", "master: new:1 is the new master of broker-a",
 				"outage.max <= 2s", "disappeared == 0",
 			}

@@ -28,7 +28,9 @@ func PossibleMetrics(plan *workloads.Plan, wanted string) (all []results.Metric)
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(m results.Metric) bool { return m.Name == results.KindOutOfOrder && !layout.ChecksOrder(plan) })
+	return slices.DeleteFunc(all, func(m results.Metric) bool {
+		return m.Name == results.KindOutOfOrder && !layout.ChecksOrder(plan)
+	})
 }
 
 // metricPrefixes returns what can precede the name of a metric in a run of the plan, such as "rush.send.".

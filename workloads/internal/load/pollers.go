@@ -108,7 +108,13 @@ func replicaInterval(plan *workloads.Plan, external bool) time.Duration {
 }
 
 func newReplicaPoller(reader driver.ReplicationReader, c *clock.Run, interval time.Duration) *replicaPoller {
-	return &replicaPoller{reader: reader, clock: c, interval: interval, lags: map[string][]int64{}, byBroker: map[string]*replication{}}
+	return &replicaPoller{
+		reader:   reader,
+		clock:    c,
+		interval: interval,
+		lags:     map[string][]int64{},
+		byBroker: map[string]*replication{},
+	}
 }
 
 func (r *replicaPoller) run(ctx context.Context) {
@@ -209,7 +215,13 @@ type lagPoller struct {
 }
 
 func newLagPoller(reader driver.LagReader, of *layout.Layout) *lagPoller {
-	l := &lagPoller{reader: reader, layout: of, byGroup: map[string]int64{}, peaks: map[string]int64{}, queues: map[string]map[string][]int64{}}
+	l := &lagPoller{
+		reader:  reader,
+		layout:  of,
+		byGroup: map[string]int64{},
+		peaks:   map[string]int64{},
+		queues:  map[string]map[string][]int64{},
+	}
 	for _, c := range of.Plan.Consumers {
 		if !c.Broadcast {
 			l.byGroup[c.Name] = unknownLag

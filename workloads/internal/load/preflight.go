@@ -63,7 +63,9 @@ func (co *coordinator) preflight(ctx context.Context) error {
 // checkBrokers rejects a threshold on a broker that has none of the run's topics, if the admin client can list a
 // topic's brokers.
 func (co *coordinator) checkBrokers(ctx context.Context) error {
-	if co.admin.brokers == nil || !slices.ContainsFunc(co.plan.Thresholds, func(t workloads.Threshold) bool { return t.Broker != "" }) {
+	if co.admin.brokers == nil || !slices.ContainsFunc(co.plan.Thresholds, func(t workloads.Threshold) bool {
+		return t.Broker != ""
+	}) {
 		return nil
 	}
 	var all []string

@@ -74,7 +74,9 @@ func (co *coordinator) readBack(ctx context.Context, outages []results.Outage) e
 	var unplanned []*results.Outage
 	for i := range outages {
 		o := &outages[i]
-		if o.Clients == results.Producers && !slices.ContainsFunc(co.events.faults, func(f watchedFault) bool { return mayHaveCaused(&f.Fault, o) }) {
+		if o.Clients == results.Producers && !slices.ContainsFunc(co.events.faults, func(f watchedFault) bool {
+			return mayHaveCaused(&f.Fault, o)
+		}) {
 			unplanned = append(unplanned, o)
 		}
 	}
@@ -145,14 +147,17 @@ func (co *coordinator) chargeOutage(ctx context.Context, o *results.Outage, foun
 	o.Missing = new(f.MissingCount)
 	if f.MissingCount > 0 {
 		co.events.notes = append(co.events.notes, i18n.Coded("outage.missing",
-			"%d acknowledged messages were missing after the outage of %s at %s", f.MissingCount, o.BrokerName(), i18n.Micros(o.AtMillis*1000)))
+			"%d acknowledged messages were missing after the outage of %s at %s", f.MissingCount, o.BrokerName(),
+			i18n.Micros(o.AtMillis*1000)))
 	}
 }
 
 func isCorruption(f watchedFault) bool { return f.Action == string(faults.Corrupt) }
 
 func (co *coordinator) checksDisappeared() bool {
-	return slices.ContainsFunc(co.plan.Thresholds, func(t workloads.Threshold) bool { return !t.Default && t.Metric == results.KindDisappeared })
+	return slices.ContainsFunc(co.plan.Thresholds, func(t workloads.Threshold) bool {
+		return !t.Default && t.Metric == results.KindDisappeared
+	})
 }
 
 // readOffsetRangesForSkips tells the ledger which offsets the queues still have, for the groups that may have skipped

@@ -102,7 +102,8 @@ func TestRetentionIsNoDisappearance(t *testing.T) {
 		if !cmp.Equal(got.Disappeared, want) || len(got.Violations) != int(c.missing) {
 			t.Errorf("queue from %d: %+v", minOffset, got)
 		}
-		if f := &co.events.faults[0]; f.MissingCount != c.missing || f.Unread != (want == nil) || len(co.events.notes) != int(c.missing) {
+		if f := &co.events.faults[0]; f.MissingCount != c.missing || f.Unread != (want == nil) ||
+			len(co.events.notes) != int(c.missing) {
 			t.Errorf("queue from %d: fault %+v", minOffset, f.Fault)
 		}
 	}

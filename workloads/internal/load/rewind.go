@@ -108,12 +108,15 @@ func (co *coordinator) rewindTarget(r *workloads.Rewind, at time.Duration) (driv
 		return driver.Place{At: co.clock.Start.Add(co.clock.From(i) + co.targetClock.ahead)},
 			i18n.Coded("rewind.phase", "the start of phase %s", r.Phase)
 	}
-	return driver.Place{At: co.clock.Start.Add(at - r.Back + co.targetClock.ahead)}, i18n.Coded("rewind.earlier", "%s earlier", r.Back)
+	return driver.Place{At: co.clock.Start.Add(at - r.Back + co.targetClock.ahead)}, i18n.Coded("rewind.earlier",
+		"%s earlier", r.Back)
 }
 
 // isExactRewind reports whether a queue was set to exactly the right offset. For a rewind to a time, the right
 // offset is that of the first message stored at that time or later.
-func (co *coordinator) isExactRewind(ctx context.Context, topic string, q driver.Queue, to driver.Place, offset int64, p driver.Position) (bool, error) {
+func (co *coordinator) isExactRewind(
+	ctx context.Context, topic string, q driver.Queue, to driver.Place, offset int64, p driver.Position,
+) (bool, error) {
 	switch {
 	case to.At.IsZero() && to.Offset < 0:
 		return offset >= p.Max, nil // messages may have arrived since the query

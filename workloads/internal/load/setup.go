@@ -349,7 +349,8 @@ func (co *coordinator) removeCreated() (leftovers i18n.Message) {
 		return i18n.Message{}
 	}
 	return i18n.Coded("cleanup.failed",
-		"topics and groups of this run may be left on the cluster; when all brokers are back, use `rmqbench cleanup` (RocketMQ only) or remove them by hand: %s",
+		"topics and groups of this run may be left on the cluster; when all brokers are back, use `rmqbench cleanup` "+
+			"(RocketMQ only) or remove them by hand: %s",
 		results.ListNames(left))
 }
 

@@ -29,7 +29,8 @@ type lateFollowers struct {
 
 func (lateFollowers) Roles(context.Context) (*profiles.Roles, error) {
 	return &profiles.Roles{Groups: []profiles.Group{
-		{Name: "broker-a", Master: "a:1", Replicas: []profiles.Replica{{Address: "a:1"}, {Address: "a:2", ID: 1}, {Address: "a:3", ID: 2}}},
+		{Name: "broker-a", Master: "a:1",
+			Replicas: []profiles.Replica{{Address: "a:1"}, {Address: "a:2", ID: 1}, {Address: "a:3", ID: 2}}},
 	}}, nil
 }
 
@@ -49,7 +50,8 @@ func TestLeftoversAreReported(t *testing.T) {
 	cfg := configOf(tg, simplePlan(10, time.Second))
 	cfg.Isolate = true
 	run(t, cfg, tg, func(r *results.Run) {
-		if told := strings.Join(r.Verdict.Reasons, "\n"); !strings.Contains(told, "rmqbench-billing-") || strings.Contains(told, "rmqbench-orders-") {
+		if told := strings.Join(r.Verdict.Reasons, "\n"); !strings.Contains(told, "rmqbench-billing-") ||
+			strings.Contains(told, "rmqbench-orders-") {
 			t.Errorf("told %q", told)
 		}
 	})
@@ -65,7 +67,8 @@ func TestIsolation(t *testing.T) {
 		want    []string
 	}{
 		{"ours alone", false, false, []string{"create topic orders", "create group billing"}},
-		{"shared", true, false, []string{"create topic " + topic, "create group " + group, "delete topic " + topic, "delete group " + group}},
+		{"shared", true, false,
+			[]string{"create topic " + topic, "create group " + group, "delete topic " + topic, "delete group " + group}},
 		{"shared, and there before", true, true, []string{"create topic " + topic, "create group " + group}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -190,7 +193,9 @@ func TestSetupAwaitsReplicas(t *testing.T) {
 				fake := newTarget()
 				plan := simplePlan(50, 10*time.Second)
 				begin := time.Now()
-				plan.Phases[0].Events = []workloads.Event{{At: 5 * time.Second, Fault: &faults.Fault{Action: faults.Kill, Target: "master of broker-a"}}}
+				plan.Phases[0].Events = []workloads.Event{
+					{At: 5 * time.Second, Fault: &faults.Fault{Action: faults.Kill, Target: "master of broker-a"}},
+				}
 				group := lateFollowers{fakeAdmin: fakeAdmin{t: fake}, copies: map[string]time.Time{}}
 				for addr, after := range tt.copies {
 					group.copies[addr] = begin.Add(after)

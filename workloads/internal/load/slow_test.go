@@ -108,7 +108,8 @@ phases: {top: {duration: 10s, arrivals: max}, calm: {duration: 1s, arrivals: 5/s
 			if r.Verdict.Status != results.Valid || !r.Phases[0].Closed || !hasReason(r, "closed-loop") {
 				t.Errorf("%s: %+v", name, r.Verdict)
 			}
-			if w := windows[0]; len(windows) != 1 || w.Phase != "top" || w.Max != 80 || w.ByMax > w.ByTarget+w.ByGenerator != c.lacksSlots {
+			if w := windows[0]; len(windows) != 1 || w.Phase != "top" || w.Max != 80 ||
+				w.ByMax > w.ByTarget+w.ByGenerator != c.lacksSlots {
 				t.Errorf("%s: %+v", name, windows)
 			}
 		})
@@ -180,12 +181,14 @@ func TestDrainRateCountsOnlyConsuming(t *testing.T) {
 consumers: {c: {threads: 1, processing: 500us}, %s}
 phases:
   away: {duration: 2s, arrivals: 1000/s, %s}
-  back: {duration: 4s, %s}`, c.other, c.away, c.back), func(tg *target, _ *Config) { tg.service = time.Microsecond }, func(t *testing.T, r *results.Run) {
-				got := r.Phases[1].CatchUp
-				if got == nil || got.Backlog != 2000 || math.Abs(float64(got.Millis)-2000-c.consuming) > 21 || math.Abs(got.Rate/c.rate-1) > 0.005 {
-					t.Errorf("%+v, want %.0f/s for %.0f ms", got, c.rate, c.consuming)
-				}
-			})
+  back: {duration: 4s, %s}`, c.other, c.away, c.back), func(tg *target, _ *Config) { tg.service = time.Microsecond },
+				func(t *testing.T, r *results.Run) {
+					got := r.Phases[1].CatchUp
+					if got == nil || got.Backlog != 2000 || math.Abs(float64(got.Millis)-2000-c.consuming) > 21 ||
+						math.Abs(got.Rate/c.rate-1) > 0.005 {
+						t.Errorf("%+v, want %.0f/s for %.0f ms", got, c.rate, c.consuming)
+					}
+				})
 		})
 	}
 }
@@ -216,19 +219,22 @@ func TestInheritedBacklogIsNoted(t *testing.T) {
 	}{
 		"none":       {ms, ms, 0, ""},
 		"deliveries": {10 * ms, ms, 600, "phase load started behind a backlog of 600 earlier messages"},
-		"sends":      {ms, 2001 * ms, 0, "phase load started while 60[01] earlier messages were still being sent"}, // one is due at the boundary
+		// one is due at the boundary
+		"sends": {ms, 2001 * ms, 0, "phase load started while 60[01] earlier messages were still being sent"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runLocalAndRemote(t, fmt.Sprintf(`
 consumers: {c: {threads: 1, processing: %s}}
 phases:
   warmup: {duration: 3s, arrivals: {rate: 300/s, process: constant}}
-  load: {duration: 1s, arrivals: 10/s}`, c.processing), func(tg *target, _ *Config) { tg.service = c.service }, func(t *testing.T, r *results.Run) {
-				notes := strings.Join(r.Verdict.Reasons, "\n")
-				if r.Phases[1].Backlog != c.backlog || !regexp.MustCompile(c.note).MatchString(notes) || strings.Count(notes, "earlier messages") != min(1, len(c.note)) {
-					t.Errorf("a backlog of %d: %s", r.Phases[1].Backlog, notes)
-				}
-			})
+  load: {duration: 1s, arrivals: 10/s}`, c.processing), func(tg *target, _ *Config) { tg.service = c.service },
+				func(t *testing.T, r *results.Run) {
+					notes := strings.Join(r.Verdict.Reasons, "\n")
+					if r.Phases[1].Backlog != c.backlog || !regexp.MustCompile(c.note).MatchString(notes) ||
+						strings.Count(notes, "earlier messages") != min(1, len(c.note)) {
+						t.Errorf("a backlog of %d: %s", r.Phases[1].Backlog, notes)
+					}
+				})
 		})
 	}
 }
@@ -237,7 +243,8 @@ phases:
 func TestExactCount(t *testing.T) {
 	t.Parallel()
 	trace := filepath.Join(t.TempDir(), "trace.csv")
-	if err := os.WriteFile(trace, []byte(strings.Repeat("0\n", 100)+strings.Repeat("1\n", 100)+strings.Repeat("2\n", 900)), 0o644); err != nil {
+	if err := os.WriteFile(trace, []byte(strings.Repeat("0\n", 100)+strings.Repeat("1\n", 100)+strings.Repeat("2\n", 900)),
+		0o644); err != nil {
 		t.Fatal(err)
 	}
 	for name, c := range map[string]struct {

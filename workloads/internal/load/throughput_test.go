@@ -64,7 +64,8 @@ func TestThroughputByCompletionTime(t *testing.T) {
 			[]string{"calm.send.rate >= 399/s per 1s"}, []string{"calm.send.rate <= 110/s", "calm.send.count <= 110 per 1s"},
 		},
 		"requests": {
-			400, "producers: {p: {request: true, maxInFlight: 4096}}\nconsumers: {c: {reply: 64B}}\nphases: {rush: {duration: 5s, arrivals: 600/s}}",
+			400, "producers: {p: {request: true, maxInFlight: 4096}}\nconsumers: {c: {reply: 64B}}\n" +
+				"phases: {rush: {duration: 5s, arrivals: 600/s}}",
 			rates{"rush.send": 400, "rush.reply": 400}, nil, []string{"reply.rate >= 590/s"},
 		},
 		"slow consumers": {

@@ -27,7 +27,8 @@ phases:
 	cfg.Progress = func(s results.Snapshot) { progress = append(progress, s) }
 	run(t, cfg, tg, func(r *results.Run) {
 		for phase, want := range map[string]int64{"fill": 350, "rush": 200, "cut": 101} {
-			if sent, got := operation(t, r, phase, "send").Count, operation(t, r, phase, "receive").Count; sent < want-1 || sent > want || got != sent {
+			if sent, got := operation(t, r, phase, "send").Count, operation(t, r, phase, "receive").Count; sent < want-1 ||
+				sent > want || got != sent {
 				t.Errorf("%s: sent %d and received %d, want %d", phase, sent, got, want)
 			}
 		}

@@ -35,7 +35,8 @@ func TestEarlyNeedsKnownTiming(t *testing.T) {
 			cfg.External = c.external
 			cfg.Broker = map[string]string{"messageDelayLevel": c.table}
 			run(t, cfg, tg, func(r *results.Run) {
-				if got := r.Thresholds[0]; got.Actual != c.want || got.Passed || r.Ledger.Early != c.early || r.Verdict.Status != results.Valid {
+				if got := r.Thresholds[0]; got.Actual != c.want || got.Passed || r.Ledger.Early != c.early ||
+					r.Verdict.Status != results.Valid {
 					t.Errorf("%d early, %+v, %+v", r.Ledger.Early, got, r.Verdict)
 				}
 			})

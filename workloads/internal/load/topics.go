@@ -14,7 +14,9 @@ const adminConcurrency = 32
 
 // forEachTopic calls f for the topics concurrently, until one call fails.
 func forEachTopic(ctx context.Context, t *layout.TopicSet, f func(ctx context.Context, index int, topic string) error) error {
-	return driver.ForEach(ctx, len(t.Names), adminConcurrency, func(ctx context.Context, i int) error { return f(ctx, i, t.Names[i]) })
+	return driver.ForEach(ctx, len(t.Names), adminConcurrency, func(ctx context.Context, i int) error {
+		return f(ctx, i, t.Names[i])
+	})
 }
 
 // collectQueues joins what query returns for each topic, under the ledger's queue IDs. After an error it returns
@@ -44,7 +46,9 @@ func (co *coordinator) positions(ctx context.Context, g *consumerGroup) (map[dri
 }
 
 // resetOffsets rewinds a group in all of its topics; see driver.Rewinder.
-func (co *coordinator) resetOffsets(ctx context.Context, g *consumerGroup, to driver.Place, online bool) (map[driver.Queue]int64, error) {
+func (co *coordinator) resetOffsets(
+	ctx context.Context, g *consumerGroup, to driver.Place, online bool,
+) (map[driver.Queue]int64, error) {
 	if g.isGuarded() {
 		return nil, g.refuse(i18n.Sprintf("the run has not created consumer group %s", g.name()))
 	}

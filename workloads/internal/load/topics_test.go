@@ -70,7 +70,8 @@ func TestTopicCount(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			patient := map[string]string{"brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "600000"} // a stall rejects nothing
+			// a stall rejects nothing
+			patient := map[string]string{"brokerFastFailureEnable": "false", "osPageCacheBusyTimeOutMills": "600000"}
 			cfg := configFor(t, name, []string{start(t, refbroker.Config{Brokers: 2, Broker: patient}).NameServer()}, plan)
 			admin := &inspectingAdmin{
 				Admin: cfg.Admin.(*wire.Admin), queues: map[string]map[driver.Queue]int{}, topics: map[string]map[string]bool{},

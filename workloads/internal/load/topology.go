@@ -71,7 +71,12 @@ func (s *samplers) addNodeSamples(p *results.Point) {
 		s.topologyRecorded = true
 	case !reflect.DeepEqual(&t, s.topology):
 		for _, f := range diagnosis.OfTopology(s.topology, &t) {
-			p.Events = append(p.Events, results.LiveEvent{AtMillis: p.EndMillis, Kind: results.LiveFinding, Subject: f.Where, Message: f.Message()})
+			p.Events = append(p.Events, results.LiveEvent{
+				AtMillis: p.EndMillis,
+				Kind:     results.LiveFinding,
+				Subject:  f.Where,
+				Message:  f.Message(),
+			})
 		}
 		s.topology = &t
 		p.Samples.Topology = &t

@@ -166,7 +166,8 @@ func TestDelays(t *testing.T) {
 		}
 		late++
 		after := m.DeliverAt.Sub(m.Intended)
-		if after < time.Second-time.Millisecond || after > 5*time.Second+time.Millisecond || m.DeliverAt.Nanosecond()%1e6 != 0 || m.DelayLevel != 0 {
+		if after < time.Second-time.Millisecond || after > 5*time.Second+time.Millisecond ||
+			m.DeliverAt.Nanosecond()%1e6 != 0 || m.DelayLevel != 0 {
 			t.Fatalf("message %d is due at %s, level %d", i, m.DeliverAt, m.DelayLevel)
 		}
 		StampMessage(&m, 1, usualLevels)
@@ -271,7 +272,9 @@ func TestFileContent(t *testing.T) {
 func TestEmpirical(t *testing.T) {
 	t.Parallel()
 	const draws = 100_000
-	values := []workloads.Weighted{{Value: 64, Weight: 0}, {Value: 100, Weight: 6}, {Value: 5000, Weight: 3}, {Value: 200, Weight: 1}, {Value: 7, Weight: 0}}
+	values := []workloads.Weighted{
+		{Value: 64, Weight: 0}, {Value: 100, Weight: 6}, {Value: 5000, Weight: 3}, {Value: 200, Weight: 1}, {Value: 7, Weight: 0},
+	}
 	s := random.NewSampler(workloads.Dist{Kind: workloads.DistEmpirical, Values: values}, 3)
 	counts := map[float64]float64{}
 	for range draws {
@@ -291,7 +294,9 @@ func TestEmpirical(t *testing.T) {
 // producer that it belongs to is the same on every machine.
 func TestKeyOfAMessage(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []workloads.KeyKind{workloads.KeyNone, workloads.KeyUniform, workloads.KeyZipf, workloads.KeySequential, workloads.KeyFlow} {
+	for _, kind := range []workloads.KeyKind{
+		workloads.KeyNone, workloads.KeyUniform, workloads.KeyZipf, workloads.KeySequential, workloads.KeyFlow,
+	} {
 		p := fullProducer()
 		p.Tags = everything().Tags
 		p.Keys.Kind = kind

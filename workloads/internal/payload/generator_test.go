@@ -92,7 +92,9 @@ func TestMessagesArePinned(t *testing.T) {
 
 func TestFillAllocatesNothing(t *testing.T) {
 	p := everything()
-	for _, kind := range []workloads.ContentKind{workloads.ContentJSON, workloads.ContentRandom, workloads.ContentCompressible, workloads.ContentZero} {
+	for _, kind := range []workloads.ContentKind{
+		workloads.ContentJSON, workloads.ContentRandom, workloads.ContentCompressible, workloads.ContentZero,
+	} {
 		p.Content.Kind = kind
 		p.Content.Ratio = .5
 		g := generatorOf(p, 1)
@@ -126,7 +128,8 @@ func TestJSON(t *testing.T) {
 			if got, err := ReadIdentity(m.Body); err != nil || got != id {
 				t.Fatalf("identity of %s is %+v, %v", m.Body, got, err)
 			}
-			if len(m.Body) != size && (len(m.Body) < size || bytes.Contains(m.Body, []byte(`"pad"`)) || bytes.Contains(m.Body, []byte("  "))) {
+			if len(m.Body) != size &&
+				(len(m.Body) < size || bytes.Contains(m.Body, []byte(`"pad"`)) || bytes.Contains(m.Body, []byte("  "))) {
 				t.Fatalf("template %s: body has %d bytes, asked for %d: %s", text, len(m.Body), size, m.Body)
 			}
 		}
@@ -188,7 +191,9 @@ func TestCompressible(t *testing.T) {
 			if ratio*float64(size) < IdentitySize {
 				continue // the identity alone takes more
 			}
-			p := workloads.Producer{Size: fixed(float64(size)), Content: workloads.Content{Kind: workloads.ContentCompressible, Ratio: ratio}}
+			p := workloads.Producer{
+				Size: fixed(float64(size)), Content: workloads.Content{Kind: workloads.ContentCompressible, Ratio: ratio},
+			}
 			g := generatorOf(p, 1)
 			in := 0
 			out := 0
@@ -258,7 +263,11 @@ func TestTimersAtOneInstant(t *testing.T) {
 func TestKeys(t *testing.T) {
 	t.Parallel()
 	const draws, keys = 100_000, 50
-	p := workloads.Producer{Size: fixed(64), Content: workloads.Content{Kind: workloads.ContentZero}, Keys: workloads.Keys{Kind: workloads.KeyUniform, Count: keys, Prefix: "k:"}}
+	p := workloads.Producer{
+		Size: fixed(64), Content: workloads.Content{Kind: workloads.ContentZero}, Keys: workloads.Keys{
+			Kind: workloads.KeyUniform, Count: keys, Prefix: "k:",
+		},
+	}
 	g := generatorOf(p, 1)
 	counts := make([]float64, keys)
 	expected := make([]float64, keys)
@@ -305,7 +314,9 @@ func TestTagShares(t *testing.T) {
 }
 
 func BenchmarkFill(b *testing.B) {
-	for _, kind := range []workloads.ContentKind{workloads.ContentJSON, workloads.ContentRandom, workloads.ContentCompressible, workloads.ContentZero} {
+	for _, kind := range []workloads.ContentKind{
+		workloads.ContentJSON, workloads.ContentRandom, workloads.ContentCompressible, workloads.ContentZero,
+	} {
 		b.Run(string(kind), func(b *testing.B) {
 			p := everything()
 			p.Content.Kind = kind

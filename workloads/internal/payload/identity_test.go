@@ -82,7 +82,9 @@ func FuzzReadIdentity(f *testing.F) {
 }
 
 func BenchmarkIdentity(b *testing.B) {
-	for name, body := range map[string][]byte{"binary": make([]byte, 1024), "json": append(bodies()["json"](), make([]byte, 900)...)} {
+	for name, body := range map[string][]byte{
+		"binary": make([]byte, 1024), "json": append(bodies()["json"](), make([]byte, 900)...),
+	} {
 		b.Run(name+"/stamp", func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {

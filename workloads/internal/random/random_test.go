@@ -86,10 +86,14 @@ func TestMoments(t *testing.T) {
 		{"fixed", workloads.Dist{Kind: workloads.DistFixed, A: 42}, 42, 0, 0, 42, 42},
 		{"uniform", workloads.Dist{Kind: workloads.DistUniform, A: 100, B: 300}, 200, 200 / math.Sqrt(12), 0, 100, 300},
 		{"exponential", workloads.Dist{Kind: workloads.DistExponential, A: 500}, 500, 500, 1 - 1/math.E, 0, math.Inf(1)},
-		{"exponential, not below", workloads.Dist{Kind: workloads.DistExponential, A: 100, Min: 64}, 164, 100, 1 - math.Exp(-.36), 64, math.Inf(1)},
-		{"exponential, not above", workloads.Dist{Kind: workloads.DistExponential, A: 500, Max: 500}, 500 - 500/(math.E-1), 141, 1, 0, 500},
-		{"lognormal", workloads.Dist{Kind: workloads.DistLogNormal, A: 1000, B: .5}, 1000 * math.Exp(.125), 1000 * math.Exp(.125) * math.Sqrt(math.Exp(.25)-1), .5, 0, math.Inf(1)},
-		{"lognormal, cut on both sides alike", workloads.Dist{Kind: workloads.DistLogNormal, A: 1000, B: 1, Min: 500, Max: 2000}, 1076.84, 408, .5, 500, 2000},
+		{"exponential, not below", workloads.Dist{Kind: workloads.DistExponential, A: 100, Min: 64}, 164, 100,
+			1 - math.Exp(-.36), 64, math.Inf(1)},
+		{"exponential, not above", workloads.Dist{Kind: workloads.DistExponential, A: 500, Max: 500}, 500 - 500/(math.E-1),
+			141, 1, 0, 500},
+		{"lognormal", workloads.Dist{Kind: workloads.DistLogNormal, A: 1000, B: .5}, 1000 * math.Exp(.125),
+			1000 * math.Exp(.125) * math.Sqrt(math.Exp(.25)-1), .5, 0, math.Inf(1)},
+		{"lognormal, cut on both sides alike",
+			workloads.Dist{Kind: workloads.DistLogNormal, A: 1000, B: 1, Min: 500, Max: 2000}, 1076.84, 408, .5, 500, 2000},
 		{"nothing fits", workloads.Dist{Kind: workloads.DistLogNormal, A: 1000, B: .1, Min: 1e6, Max: 2e6}, 1e6, 0, 0, 1e6, 1e6},
 	} {
 		t.Run(c.name, func(t *testing.T) {

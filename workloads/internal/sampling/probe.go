@@ -64,7 +64,8 @@ func (s *Sampler) sendProbe(ctx context.Context, role, address string) error {
 		client = s.proxies
 		request = &protocol.Command{Code: protocol.CodeGetKVConfig}
 	case role == results.RoleNameServer:
-		request = protocol.NewRequest(protocol.CodeGetRouteInfoByTopic, &protocol.GetRouteInfoRequestHeader{Topic: protocol.TopicAutoCreate})
+		request = protocol.NewRequest(protocol.CodeGetRouteInfoByTopic,
+			&protocol.GetRouteInfoRequestHeader{Topic: protocol.TopicAutoCreate})
 	}
 	_, err := client.Invoke(ctx, address, request)
 	return err
@@ -84,7 +85,8 @@ func (s *Sampler) checkHealth(ctx context.Context, address string) error {
 		scheme = "https://"
 	}
 	const emptyMessage = "\x00\x00\x00\x00\x00"
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, scheme+address+"/grpc.health.v1.Health/Check", strings.NewReader(emptyMessage))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, scheme+address+"/grpc.health.v1.Health/Check",
+		strings.NewReader(emptyMessage))
 	if err != nil {
 		return err
 	}

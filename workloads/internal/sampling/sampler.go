@@ -74,7 +74,12 @@ type node struct {
 // New returns a sampler, which the caller must close. Nothing is connected yet.
 func New(cfg Config) *Sampler {
 	newClient := func(config *tls.Config) *remoting.Client {
-		return remoting.NewClient(remoting.ClientOptions{Log: cfg.Log, Encoding: protocol.Binary, Credentials: cfg.Credentials, TLS: config})
+		return remoting.NewClient(remoting.ClientOptions{
+			Log:         cfg.Log,
+			Encoding:    protocol.Binary,
+			Credentials: cfg.Credentials,
+			TLS:         config,
+		})
 	}
 	return &Sampler{cfg: cfg, client: newClient(cfg.TLS), proxies: newClient(cfg.ProxyTLS), http: newGRPCTransport(cfg.ProxyTLS)}
 }

@@ -120,7 +120,9 @@ func TestFiftyBrokersOfWhichOneIsFrozen(t *testing.T) {
 		if i == 0 {
 			bodies = nil
 		}
-		info.BrokerAddrTable[name] = protocol.BrokerData{BrokerName: name, BrokerAddrs: map[int64]string{protocol.MasterID: serve(t, bodies)}}
+		info.BrokerAddrTable[name] = protocol.BrokerData{
+			BrokerName: name, BrokerAddrs: map[int64]string{protocol.MasterID: serve(t, bodies)},
+		}
 	}
 	nameServer := serve(t, map[protocol.RequestCode]any{
 		protocol.CodeGetBrokerClusterInfo: &info, protocol.CodeGetRouteInfoByTopic: &protocol.TopicRouteData{},
@@ -133,7 +135,8 @@ func TestFiftyBrokersOfWhichOneIsFrozen(t *testing.T) {
 func TestParseStats(t *testing.T) {
 	t.Parallel()
 	got := parseStats(map[string]string{
-		"remainHowManyDataToFlush": "6,5 KiB", "dispatchBehindBytes": "12 B", "commitLogDiskRatio": "-1.0", "pageCacheLockTimeMills": "NaN",
+		"remainHowManyDataToFlush": "6,5 KiB", "dispatchBehindBytes": "12 B", "commitLogDiskRatio": "-1.0",
+		"pageCacheLockTimeMills": "NaN",
 	})
 	if diff := cmp.Diff(map[string]float64{results.StatUnflushed: 6656, results.StatUndispatched: 12}, got) +
 		cmp.Diff(map[string]int64{"<=0ms": 37, "0~10ms": 16}, parsePutTimes("[<=0ms]:37 [0~10ms]:16 [10s~]:0 null")); diff != "" {

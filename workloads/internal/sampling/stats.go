@@ -71,7 +71,8 @@ var statNames = map[string]string{
 	"sendThreadPoolQueueSize": results.StatSendQueue, "sendThreadPoolQueueHeadWaitTimeMills": results.StatSendQueueWait,
 	"pullThreadPoolQueueSize": results.StatPullQueue, "pullThreadPoolQueueHeadWaitTimeMills": results.StatPullQueueWait,
 	"pageCacheLockTimeMills": results.StatPageCacheLock, "remainHowManyDataToFlush": results.StatUnflushed,
-	"dispatchBehindBytes": results.StatUndispatched, "commitLogDiskRatio": results.StatDiskUsage, "commitLogMaxOffset": results.StatLogEnd,
+	"dispatchBehindBytes": results.StatUndispatched, "commitLogDiskRatio": results.StatDiskUsage,
+	"commitLogMaxOffset": results.StatLogEnd,
 }
 
 // parseStats leaves out what is missing or malformed.

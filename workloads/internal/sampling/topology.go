@@ -49,7 +49,9 @@ func (s *Sampler) refresh(ctx context.Context) {
 }
 
 // fetchTopology also returns the brokers by name: those of the topics and, with admin rights, the others of the cluster.
-func (s *Sampler) fetchTopology(ctx context.Context, nameServer admin.Client) (map[string]protocol.BrokerData, results.Topology, error) {
+func (s *Sampler) fetchTopology(
+	ctx context.Context, nameServer admin.Client,
+) (map[string]protocol.BrokerData, results.Topology, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	brokers := map[string]protocol.BrokerData{}
@@ -60,7 +62,9 @@ func (s *Sampler) fetchTopology(ctx context.Context, nameServer admin.Client) (m
 			return nil, t, err
 		}
 		maps.Copy(brokers, info.BrokerAddrTable)
-		maps.DeleteFunc(brokers, func(_ string, b protocol.BrokerData) bool { return s.cfg.Cluster != "" && b.Cluster != s.cfg.Cluster })
+		maps.DeleteFunc(brokers, func(_ string, b protocol.BrokerData) bool {
+			return s.cfg.Cluster != "" && b.Cluster != s.cfg.Cluster
+		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.topics)) {
 		data, err := nameServer.Route(ctx, s.topics[name])

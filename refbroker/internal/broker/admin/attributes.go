@@ -23,8 +23,11 @@ var (
 	topicAttributes = map[string]attribute{
 		"queue.type":     {values: []string{"BatchCQ", "SimpleCQ"}},
 		"cleanup.policy": {values: []string{"DELETE", meta.PolicyCompaction}},
-		"message.type":   {changeable: true, values: []string{"UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED"}},
-		"reserve.time":   {changeable: true},
+		"message.type": {
+			changeable: true,
+			values:     []string{"UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED"},
+		},
+		"reserve.time": {changeable: true},
 	}
 	groupAttributes = map[string]attribute{meta.AttributePriorityFactor: {changeable: true, percent: true}}
 )

@@ -20,7 +20,10 @@ func (p *Processor) topicStats(r *remoting.Request, h *protocol.TopicRequestHead
 	if t == nil {
 		return
 	}
-	table := protocol.TopicStatsTable{TopicPutTPS: new(t.Stats.PutTPS()), OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{}}
+	table := protocol.TopicStatsTable{
+		TopicPutTPS: new(t.Stats.PutTPS()),
+		OffsetTable: map[protocol.MessageQueue]protocol.TopicOffset{},
+	}
 	for id := range max(t.ReadQueueNums, t.WriteQueueNums) {
 		o := protocol.TopicOffset{
 			MinOffset: max(0, p.Store.MinOffset(t.TopicName, id)), MaxOffset: max(0, p.Store.MaxOffset(t.TopicName, id)),

@@ -59,8 +59,10 @@ func (s scrape) store() {
 	}
 	s.gauge("storage_flush_behind_bytes", "Bytes written but not yet flushed.", st.CommitLogMax-st.Flushed, disk...)
 	s.gauge("storage_dispatch_behind_bytes", "Bytes of the commit log not yet dispatched.", st.DispatchBehind, disk...)
-	s.gauge("storage_damaged_bytes", "Bytes of the commit log that are known to be damaged, and wait for a replica.", st.DamagedBytes, disk...)
-	s.gauge("storage_repaired_bytes", "Bytes of the commit log that were replaced with a replica's since the start.", st.RepairedBytes, disk...)
+	s.gauge("storage_damaged_bytes", "Bytes of the commit log that are known to be damaged, and wait for a replica.",
+		st.DamagedBytes, disk...)
+	s.gauge("storage_repaired_bytes", "Bytes of the commit log that were replaced with a replica's since the start.",
+		st.RepairedBytes, disk...)
 	s.gauge("storage_lost_messages", "Messages that were damaged on all replicas, found since the start.", st.LostMessages, disk...)
 	if st.EarliestStoreTime > 0 {
 		s.gauge("storage_message_reserve_time_milliseconds", "Age of the first message of the log.",

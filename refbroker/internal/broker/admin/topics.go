@@ -66,7 +66,8 @@ func (p *Processor) checkTopic(c *protocol.TopicConfig) (protocol.ResponseCode, 
 		return protocol.RespInvalidParameter, "the topic[" + c.TopicName + "] is a light message queue, which has no settings"
 	}
 	if c.ReadQueueNums < 0 || c.WriteQueueNums < 0 || c.Perm < 0 {
-		return protocol.RespInvalidParameter, fmt.Sprintf("the topic[%s] has a negative setting: %s", c.TopicName, meta.DescribeTopic(c))
+		return protocol.RespInvalidParameter, fmt.Sprintf("the topic[%s] has a negative setting: %s", c.TopicName,
+			meta.DescribeTopic(c))
 	}
 	if n := max(c.ReadQueueNums, c.WriteQueueNums); n > MaxQueues {
 		return protocol.RespInvalidParameter, fmt.Sprintf("the topic[%s] would have %d queues, want %d at most",

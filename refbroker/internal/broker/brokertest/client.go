@@ -134,7 +134,9 @@ func (c *Client) SendAll(topic string, bodies ...string) {
 }
 
 // PullHeader returns the header of a pull with a tag expression. The broker may hold it for wait.
-func PullHeader(group, topic string, queue int32, offset int64, wait time.Duration, expression string) *protocol.PullMessageRequestHeader {
+func PullHeader(
+	group, topic string, queue int32, offset int64, wait time.Duration, expression string,
+) *protocol.PullMessageRequestHeader {
 	h := &protocol.PullMessageRequestHeader{
 		ConsumerGroup:  group,
 		Topic:          topic,

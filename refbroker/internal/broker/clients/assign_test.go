@@ -25,7 +25,8 @@ func TestAllocation(t *testing.T) {
 		share  allocator
 		want   []int32
 	}{
-		{"first", "a", allocateAveragely, []int32{0, 1}}, {"second", "b", allocateAveragely, []int32{2, 3}}, {"third", "c", allocateAveragely, []int32{4}},
+		{"first", "a", allocateAveragely, []int32{0, 1}}, {"second", "b", allocateAveragely, []int32{2, 3}}, {"third", "c",
+			allocateAveragely, []int32{4}},
 		{"stranger", "d", allocateAveragely, nil}, {"circle", "b", allocateByCircle, []int32{1, 4}},
 	} {
 		if diff := cmp.Diff(tc.want, ids(tc.share(tc.member, queues, members))); diff != "" {

@@ -213,7 +213,8 @@ func (m *Manager) unlockOthers(body protocol.LockBatchBody) {
 	defer cancel()
 	body.OnlyThisBroker = true
 	for _, addr := range m.Registrar.OtherReplicas(ctx) {
-		if err := m.Client.Oneway(addr, &protocol.Command{Code: protocol.CodeUnlockBatchMQ, Body: protocol.Marshal(&body)}); err != nil {
+		if err := m.Client.Oneway(addr,
+			&protocol.Command{Code: protocol.CodeUnlockBatchMQ, Body: protocol.Marshal(&body)}); err != nil {
 			m.Log.Debug("a replica keeps its locks until they expire", "err", err)
 		}
 	}

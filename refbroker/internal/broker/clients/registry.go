@@ -533,7 +533,10 @@ func (t *Registry) MayConsume(k protocol.TopicGroup) bool {
 	defer t.mu.RUnlock()
 	g := t.consumers[k.Group]
 	return g == nil || len(g.subscriptions) == 0 || g.subscriptions[k.Topic] != nil || t.inline[k] != nil ||
-		(meta.IsRetryTopic(k.Topic) && t.inline[protocol.TopicGroup{Topic: meta.OriginalTopic(k.Topic, k.Group), Group: k.Group}] != nil)
+		(meta.IsRetryTopic(k.Topic) && t.inline[protocol.TopicGroup{
+			Topic: meta.OriginalTopic(k.Topic, k.Group),
+			Group: k.Group,
+		}] != nil)
 }
 
 // ConsumerConnection describes a consumer group and its members.

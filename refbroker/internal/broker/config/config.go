@@ -60,10 +60,11 @@ type Config struct {
 	BrokerIP1         string `conf:"brokerIP1" important:"true"` // advertised to clients
 	BrokerIP2         string `conf:"brokerIP2" important:"true"` // advertised to slaves
 	BindAddress       string `conf:"bindAddress"`
-	ListenPort        int    `conf:"listenPort" important:"true"`   // 0: any free port
-	AdvertisedPort    int    `conf:"advertisedPort"`                // the port in routes, behind a port mapping; 0: listenPort. Not a key in Java
-	HAListenPort      int    `conf:"haListenPort" important:"true"` // 0: listenPort + 1
-	NamesrvAddr       string `conf:"namesrvAddr" important:"true"`  // host:port, separated by ;
+	ListenPort        int    `conf:"listenPort" important:"true"` // 0: any free port
+	// the port in routes, behind a port mapping; 0: listenPort. Not a key in Java
+	AdvertisedPort int    `conf:"advertisedPort"`
+	HAListenPort   int    `conf:"haListenPort" important:"true"` // 0: listenPort + 1
+	NamesrvAddr    string `conf:"namesrvAddr" important:"true"`  // host:port, separated by ;
 
 	BrokerConfigPath string `conf:"brokerConfigPath"` // the file given with -c
 	ConfigBlackList  string `conf:"configBlackList"`  // keys that cannot be changed at run time, separated by ;
@@ -191,16 +192,20 @@ func Default() Config {
 	storage := store.DefaultConfig()
 	storage.EnabledAppendPropCRC = true // unlike in Java
 	c := Config{
-		Storage:                           storage,
-		Settings:                          timer.DefaultSettings(),
-		Memory:                            budget.DefaultSettings(),
-		TLSSettings:                       remoting.DefaultTLSSettings(),
-		Replication:                       ha.DefaultConfig(),
-		RoleSettings:                      defaultRoleSettings(),
-		RocksDBSettings:                   defaultRocksDBSettings(),
-		LocateSettings:                    defaultLocateSettings(),
-		Metrics:                           exporter.DefaultSettings(),
-		LagSettings:                       LagSettings{EstimateAccumulation: true, MaxConsumeQueueScan: 20_000, SampleCountThreshold: 5000},
+		Storage:         storage,
+		Settings:        timer.DefaultSettings(),
+		Memory:          budget.DefaultSettings(),
+		TLSSettings:     remoting.DefaultTLSSettings(),
+		Replication:     ha.DefaultConfig(),
+		RoleSettings:    defaultRoleSettings(),
+		RocksDBSettings: defaultRocksDBSettings(),
+		LocateSettings:  defaultLocateSettings(),
+		Metrics:         exporter.DefaultSettings(),
+		LagSettings: LagSettings{
+			EstimateAccumulation: true,
+			MaxConsumeQueueScan:  20_000,
+			SampleCountThreshold: 5000,
+		},
 		BrokerClusterName:                 "DefaultCluster",
 		BrokerName:                        hostName(),
 		BrokerRole:                        RoleAsyncMaster,

@@ -27,7 +27,8 @@ func TestChosenAddress(t *testing.T) {
 			t.Errorf("of %s: %s, want %s", all, got, want)
 		}
 	}
-	if !isRoutable(net.FlagUp|net.FlagBroadcast, false) || isRoutable(net.FlagUp, true) || isRoutable(net.FlagUp|net.FlagPointToPoint, false) {
+	if !isRoutable(net.FlagUp|net.FlagBroadcast, false) || isRoutable(net.FlagUp, true) ||
+		isRoutable(net.FlagUp|net.FlagPointToPoint, false) {
 		t.Error("reachable is wrong about an interface")
 	}
 }

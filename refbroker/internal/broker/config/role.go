@@ -22,17 +22,19 @@ type RoleSettings struct {
 	EnableControllerMode       bool   `conf:"enableControllerMode" important:"true"`
 	ControllerAddr             string `conf:"controllerAddr" important:"true"` // host:port, separated by ;
 	ControllerHeartbeatTimeout int64  `conf:"controllerHeartBeatTimeoutMills"` // after this, controllers consider a broker dead
-	BrokerHeartbeatInterval    int64  `conf:"brokerHeartbeatInterval"`         // to controllers, or to name servers with acting masters
-	SyncBrokerMetadataPeriod   int64  `conf:"syncBrokerMetadataPeriod"`        // between queries to the controller for the master
-	BrokerElectionPriority     int32  `conf:"brokerElectionPriority"`          // among equal candidates the lowest wins
-	StorePathBrokerIdentity    string `conf:"storePathBrokerIdentity"`         // default <root>/brokerIdentity
+	// to controllers, or to name servers with acting masters
+	BrokerHeartbeatInterval  int64  `conf:"brokerHeartbeatInterval"`
+	SyncBrokerMetadataPeriod int64  `conf:"syncBrokerMetadataPeriod"` // between queries to the controller for the master
+	BrokerElectionPriority   int32  `conf:"brokerElectionPriority"`   // among equal candidates the lowest wins
+	StorePathBrokerIdentity  string `conf:"storePathBrokerIdentity"`  // default <root>/brokerIdentity
 
-	EnableSlaveActingMaster     bool  `conf:"enableSlaveActingMaster"`
-	EnableRemoteEscape          bool  `conf:"enableRemoteEscape"` // an acting master may use brokers outside its container
-	SkipPreOnline               bool  `conf:"skipPreOnline"`      // a returning master does not sync from the acting master
-	BrokerNotActiveTimeout      int64 `conf:"brokerNotActiveTimeoutMillis"`
-	SyncBrokerMemberGroupPeriod int64 `conf:"syncBrokerMemberGroupPeriod"` // between queries to the name servers for the live replicas
-	CompatibleWithOldNameSrv    bool  `conf:"compatibleWithOldNameSrv"`    // send QUERY_DATA_VERSION as heartbeat
+	EnableSlaveActingMaster bool  `conf:"enableSlaveActingMaster"`
+	EnableRemoteEscape      bool  `conf:"enableRemoteEscape"` // an acting master may use brokers outside its container
+	SkipPreOnline           bool  `conf:"skipPreOnline"`      // a returning master does not sync from the acting master
+	BrokerNotActiveTimeout  int64 `conf:"brokerNotActiveTimeoutMillis"`
+	// between queries to the name servers for the live replicas
+	SyncBrokerMemberGroupPeriod int64 `conf:"syncBrokerMemberGroupPeriod"`
+	CompatibleWithOldNameSrv    bool  `conf:"compatibleWithOldNameSrv"` // send QUERY_DATA_VERSION as heartbeat
 
 	LockInStrictMode bool `conf:"lockInStrictMode"` // a queue lock needs a majority of totalReplicas
 	TotalReplicas    int  `conf:"totalReplicas"`

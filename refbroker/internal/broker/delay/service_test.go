@@ -37,7 +37,10 @@ type fakeStore struct {
 func (f *fakeStore) Flush() error { return f.broken }
 
 func (f *fakeStore) add(body, topic string, due time.Time) {
-	m := &protocol.Message{Topic: protocol.TopicSchedule, Body: []byte(body), Properties: brokertest.Props("REAL_TOPIC", topic, "REAL_QID", "0", "DELAY", "1")}
+	m := &protocol.Message{
+		Topic: protocol.TopicSchedule, Body: []byte(body), Properties: brokertest.Props("REAL_TOPIC", topic, "REAL_QID", "0",
+			"DELAY", "1"),
+	}
 	f.mu.Lock()
 	f.records = append(f.records, protocol.AppendMessage(nil, m))
 	f.due = append(f.due, due)
@@ -129,7 +132,8 @@ func TestFailedDelivery(t *testing.T) {
 	}{
 		{"fine", nil, -1, []string{"m0 to T", "m1 to T", "m2 to T"}},
 		{"first rejected", []store.Status{full, full, full}, -1, []string{"m0 to T", "m1 to T", "m2 to T"}},
-		{"second rejected", []store.Status{store.PutOK, full, store.PageCacheBusy, full, full}, -1, []string{"m0 to T", "m1 to T", "m2 to T"}},
+		{"second rejected", []store.Status{store.PutOK, full, store.PageCacheBusy, full, full}, -1,
+			[]string{"m0 to T", "m1 to T", "m2 to T"}},
 		{"never acceptable", []store.Status{store.PutOK, illegal}, -1, []string{"m0 to T", "m2 to T"}},
 		{"gone from the log", nil, 1, []string{"m0 to T", "m2 to T"}},
 	} {

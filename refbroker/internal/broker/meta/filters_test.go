@@ -96,7 +96,8 @@ func TestRegisterFilters(t *testing.T) {
 			f.after(time.Millisecond)
 			f.Register("G", []protocol.SubscriptionData{sqlSub("U", "x", 7)})
 		}, "a > 2 v7 born 7 dead 8"},
-		{"older than the dead", func() { f.Register("G", []protocol.SubscriptionData{sqlSub("T", "a > 2", 6)}) }, "a > 2 v7 born 7 dead 8"},
+		{"older than the dead", func() { f.Register("G", []protocol.SubscriptionData{sqlSub("T", "a > 2", 6)}) },
+			"a > 2 v7 born 7 dead 8"},
 		{"alive again", func() { f.Register("G", []protocol.SubscriptionData{sqlSub("T", "a > 2", 7)}) }, "a > 2 v7 born 7"},
 		{"gone", func() { f.Unregister("G") }, "a > 2 v7 born 7 dead 9"},
 		{"back", func() { f.Register("G", []protocol.SubscriptionData{sqlSub("T", "a > 2", 8)}) }, "a > 2 v8 born 7"},
@@ -173,14 +174,20 @@ func TestFilterFileByJava(t *testing.T) {
 		text string
 		want string
 	}{
-		"good":           {`{"filterDataByTopic":{"T":{"groupFilterData":{` + entry("G", "a > 1", good) + `},"topic":"T"}}}`, "a > 1 v5 born -1 dead -1"},
-		"no expression":  {`{"filterDataByTopic":{"T":{"groupFilterData":{` + entry("G", "a >", good) + `},"topic":"T"}}}`, "a > v5 born -1 dead -1 not compiled"},
-		"other bits":     {`{"filterDataByTopic":{"T":{"groupFilterData":{` + entry("G", "a > 1", `{"bitNum":120,"bitPos":[24,26,83]}`) + `},"topic":"T"}}}`, "none"},
-		"bits outside":   {`{"filterDataByTopic":{"T":{"groupFilterData":{` + entry("G", "a > 1", `{"bitNum":112,"bitPos":[24,26,112]}`) + `},"topic":"T"}}}`, "none"},
-		"no bits":        {`{"filterDataByTopic":{"T":{"groupFilterData":{` + entry("G", "a > 1", `null`) + `},"topic":"T"}}}`, "none"},
-		"another's bits": {`{"filterDataByTopic":{"T":{"groupFilterData":{` + entry("G", "a > 1", good) + `}},"U":{"groupFilterData":{` + entry("H", "a", `{"bitNum":8,"bitPos":[1]}`) + `}}}}`, "none"},
-		"nulls":          {`{"filterDataByTopic":{"U":null,"T":{"groupFilterData":{"H":null,` + entry("G", "a > 1", good) + `},"topic":"T"}}}`, "a > 1 v5 born -1 dead -1"},
-		"empty":          {`{}`, "none"},
+		"good": {`{"filterDataByTopic":{"T":{"groupFilterData":{` + entry("G", "a > 1", good) + `},"topic":"T"}}}`,
+			"a > 1 v5 born -1 dead -1"},
+		"no expression": {`{"filterDataByTopic":{"T":{"groupFilterData":{` + entry("G", "a >", good) + `},"topic":"T"}}}`,
+			"a > v5 born -1 dead -1 not compiled"},
+		"other bits": {`{"filterDataByTopic":{"T":{"groupFilterData":{` + entry("G", "a > 1",
+			`{"bitNum":120,"bitPos":[24,26,83]}`) + `},"topic":"T"}}}`, "none"},
+		"bits outside": {`{"filterDataByTopic":{"T":{"groupFilterData":{` + entry("G", "a > 1",
+			`{"bitNum":112,"bitPos":[24,26,112]}`) + `},"topic":"T"}}}`, "none"},
+		"no bits": {`{"filterDataByTopic":{"T":{"groupFilterData":{` + entry("G", "a > 1", `null`) + `},"topic":"T"}}}`, "none"},
+		"another's bits": {`{"filterDataByTopic":{"T":{"groupFilterData":{` + entry("G", "a > 1",
+			good) + `}},"U":{"groupFilterData":{` + entry("H", "a", `{"bitNum":8,"bitPos":[1]}`) + `}}}}`, "none"},
+		"nulls": {`{"filterDataByTopic":{"U":null,"T":{"groupFilterData":{"H":null,` + entry("G", "a > 1",
+			good) + `},"topic":"T"}}}`, "a > 1 v5 born -1 dead -1"},
+		"empty": {`{}`, "none"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -281,7 +288,8 @@ func TestFilterLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	register := func(topic string, version int64) error {
-		return f.Register("g", []protocol.SubscriptionData{{Topic: topic, ExpressionType: protocol.ExpressionSQL92, SubString: "a > 1", SubVersion: version}})
+		return f.Register("g",
+			[]protocol.SubscriptionData{{Topic: topic, ExpressionType: protocol.ExpressionSQL92, SubString: "a > 1", SubVersion: version}})
 	}
 	budget.Settings{MaxRequestMemory: budget.MinLimit}.BoundTables(&f.Memory)
 	long := strings.Repeat("x", budget.MinLimit/16)
@@ -358,5 +366,7 @@ func TestMatchUnit(t *testing.T) {
 }
 
 func sqlSub(topic, expression string, version int64) protocol.SubscriptionData {
-	return protocol.SubscriptionData{Topic: topic, SubString: expression, SubVersion: version, ExpressionType: protocol.ExpressionSQL92}
+	return protocol.SubscriptionData{
+		Topic: topic, SubString: expression, SubVersion: version, ExpressionType: protocol.ExpressionSQL92,
+	}
 }

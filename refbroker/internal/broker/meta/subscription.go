@@ -176,7 +176,8 @@ type RetryFilter struct {
 // initializes and returns f. Otherwise it returns subscription itself.
 func (f *RetryFilter) Restrict(groups *Groups, subscription store.Filter, topic, group string) store.Filter {
 	name, isRetry := strings.CutPrefix(topic, protocol.PrefixRetry)
-	if !isRetry || !strings.Contains(name, "_") || !mayOwnRetryTopic(group, name) { // other groups, such as mqadmin's, see everything
+	// other groups, such as mqadmin's, see everything
+	if !isRetry || !strings.Contains(name, "_") || !mayOwnRetryTopic(group, name) {
 		return subscription
 	}
 	*f = RetryFilter{subscription, name, group, name != group && groups.Get(name) != nil}

@@ -158,7 +158,8 @@ func TestOffsetLimits(t *testing.T) {
 		if err := o.Admit(unknown, 0); err != nil {
 			t.Errorf("%s, after deletion: %v", name, err)
 		}
-		if err := o.Admit(protocol.TopicGroup{Topic: "%LMQ%" + strings.Repeat("x", config.MaxPairName), Group: "g"}, 0); !errors.Is(err, errPairName) {
+		if err := o.Admit(protocol.TopicGroup{Topic: "%LMQ%" + strings.Repeat("x", config.MaxPairName), Group: "g"},
+			0); !errors.Is(err, errPairName) {
 			t.Errorf("long name: %v", err)
 		}
 	}
@@ -208,7 +209,10 @@ func TestKnownTopics(t *testing.T) {
 		data    protocol.DataVersion
 		mapping *protocol.DataVersion
 		known   bool
-	}{{own.version, &own.mappings.version, true}, {own.version, nil, true}, {next, &own.mappings.version, false}, {own.version, &next, false}} {
+	}{
+		{own.version, &own.mappings.version, true}, {own.version, nil, true}, {next, &own.mappings.version, false},
+		{own.version, &next, false},
+	} {
 		if got := own.HasVersion(Versions{tc.data, tc.mapping}); got != tc.known {
 			t.Errorf("%+v: known %v", tc, got)
 		}

@@ -178,7 +178,9 @@ func (t *Routes) OtherMasters(route *protocol.TopicRouteData) (all, near map[str
 }
 
 // WritableQueue returns a writable queue of a topic on one of these masters; addr is "" if there is none.
-func (t *Routes) WritableQueue(masters map[string]string, topic string, route *protocol.TopicRouteData) (addr string, queue int32) {
+func (t *Routes) WritableQueue(
+	masters map[string]string, topic string, route *protocol.TopicRouteData,
+) (addr string, queue int32) {
 	for id, name := range statictopic.Leaders(route) { // a static topic accepts messages only for logical queues
 		if masters[name] != "" {
 			return masters[name], id

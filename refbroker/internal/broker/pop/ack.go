@@ -170,7 +170,8 @@ func (c *ackCall) decodeTarget() (code protocol.ResponseCode, remark string) {
 	if code != protocol.RespSuccess {
 		return code, remark
 	}
-	if first, end := c.p.Store.MinOffset(c.key.Topic, queue), c.p.Store.MaxOffset(c.key.Topic, queue); offset < first || offset >= end {
+	if first, end := c.p.Store.MinOffset(c.key.Topic, queue), c.p.Store.MaxOffset(c.key.Topic, queue); offset < first ||
+		offset >= end {
 		return protocol.RespNoMessage, fmt.Sprintf("offset is illegal, key:%s@%d, commit:%d, store:%d~%d",
 			topic, queue, offset, first, end)
 	}
@@ -195,7 +196,8 @@ func (c *ackCall) resolveQueue(topic, group string, queue, revive int32) (protoc
 	switch {
 	case t == nil:
 		return protocol.RespTopicNotExist, meta.NoTopicRemark(topic)
-	case queue < 0 || (queue >= t.ReadQueueNums && c.p.Store.MaxOffset(t.TopicName, queue) <= 0): // the topic may have shrunk since the pop
+		// the topic may have shrunk since the pop
+	case queue < 0 || (queue >= t.ReadQueueNums && c.p.Store.MaxOffset(t.TopicName, queue) <= 0):
 		return protocol.RespMessageIllegal, meta.IllegalQueueRemark(t, queue, c.r.Conn.Remote())
 	case g == nil:
 		return protocol.RespSubscriptionGroupNotExist, c.p.Groups.MissingRemark(group, meta.NoGroupRemark(group))
@@ -304,7 +306,8 @@ func (c *ackCall) ackPop(a *protocol.BatchAck, broker string) (protocol.Response
 		PopTime:     a.PopTime,
 		StartOffset: a.StartOffset,
 	}
-	c.writeRecord(a.ReviveQueueID, protocol.ClampMillis(a.PopTime)+protocol.ClampMillis(a.InvisibleTime), protocol.TagPopBatchAck, &c.ack)
+	c.writeRecord(a.ReviveQueueID, protocol.ClampMillis(a.PopTime)+protocol.ClampMillis(a.InvisibleTime),
+		protocol.TagPopBatchAck, &c.ack)
 	if a.PopTime >= c.p.Started.UnixMilli() {
 		c.p.releaseInFlight(c.key, int64(len(offsets)))
 	}

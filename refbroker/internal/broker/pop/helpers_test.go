@@ -51,7 +51,9 @@ func startBroker(t testing.TB, cfg config.Config, log *slog.Logger) *testBroker 
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { b.Close() }) //nolint:errcheck // peer.close checks it
-	return &testBroker{b, p, p.Config, p.Store, p.Role, meta.Tables{Topics: p.Topics, Groups: p.Groups, Offsets: p.Offsets}, p.Store.Host()}
+	return &testBroker{
+		b, p, p.Config, p.Store, p.Role, meta.Tables{Topics: p.Topics, Groups: p.Groups, Offsets: p.Offsets}, p.Store.Host(),
+	}
 }
 
 // Short names for the most frequent helpers.
@@ -103,7 +105,10 @@ type member struct {
 }
 
 func (p *peer) member() *member {
-	m := &member{c: remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute}), changed: make(chan string, 100)}
+	m := &member{
+		c:       remoting.NewClient(remoting.ClientOptions{Timeout: 2 * time.Minute, DialTimeout: 2 * time.Minute}),
+		changed: make(chan string, 100),
+	}
 	m.c.Handle(protocol.CodeNotifyConsumerIDsChanged, func(r *remoting.Request) {
 		group, _ := r.Fields.Get("consumerGroup")
 		m.changed <- strings.Clone(group)

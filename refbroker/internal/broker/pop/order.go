@@ -72,7 +72,9 @@ func (o *orderInfoTable) blockedUntil(p *protocol.PopOrder) int64 {
 
 // recordPop records a pop, and appends its orderCountInfo to text: an entry for each redelivered message, and an entry with the
 // smallest count, for clients that read only this entry.
-func (o *orderInfoTable) recordPop(k QueueKey, h *protocol.PopMessageRequestHeader, popTime int64, offsets []int64, text []byte) []byte {
+func (o *orderInfoTable) recordPop(
+	k QueueKey, h *protocol.PopMessageRequestHeader, popTime int64, offsets []int64, text []byte,
+) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	old := o.table[k]

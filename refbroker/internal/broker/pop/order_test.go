@@ -40,7 +40,8 @@ func TestPopInOrder(t *testing.T) {
 	q.mu.Lock() // like a pop that waits for the disk; no connection may block on it
 	slow := time.AfterFunc(time.Minute, q.mu.Unlock)
 	p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", &again.Info[0]), nil)
-	p.MustCall(protocol.CodeChangeMessageInvisibleTime, brokertest.AckFields("G", "T", &again.Info[1], "invisibleTime", "60000"), nil)
+	p.MustCall(protocol.CodeChangeMessageInvisibleTime,
+		brokertest.AckFields("G", "T", &again.Info[1], "invisibleTime", "60000"), nil)
 	if !slow.Stop() {
 		t.Fatal("an acknowledgement in order held up its connection")
 	}

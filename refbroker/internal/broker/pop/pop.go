@@ -373,7 +373,11 @@ func (c *popCall) begin() {
 	c.starts = c.starts[:0]
 	c.offsets = c.offsets[:0]
 	c.counts = c.counts[:0]
-	c.out = protocol.PopMessageResponseHeader{PopTime: time.Now().UnixMilli(), InvisibleTime: c.h.InvisibleTime, ReviveQueueID: revive}
+	c.out = protocol.PopMessageResponseHeader{
+		PopTime:       time.Now().UnixMilli(),
+		InvisibleTime: c.h.InvisibleTime,
+		ReviveQueueID: revive,
+	}
 }
 
 // collect pops from the queues. Retry topics normally come last, but first in popFromRetryProbability percent

@@ -56,7 +56,8 @@ func TestPop(t *testing.T) {
 				again[string(m.Body)] = true
 				first, _ := protocol.Property(m.Properties, protocol.PropFirstPopTime)
 				if m.Topic != "T" || m.ReconsumeTimes != 1 || info.Topic("T", "G") != row.topic || first == "" || m.Body[0] == 'a' {
-					t.Errorf("%s comes again: topic %s, delivered %d times before, %s, first at %q", m.Body, m.Topic, m.ReconsumeTimes, info, first)
+					t.Errorf("%s comes again: topic %s, delivered %d times before, %s, first at %q", m.Body, m.Topic, m.ReconsumeTimes,
+						info, first)
 				}
 				p.MustCall(protocol.CodeAckMessage, brokertest.AckFields("G", "T", info), nil)
 			})
@@ -64,7 +65,8 @@ func TestPop(t *testing.T) {
 				t.Errorf("%v come again after %s", again, took)
 			}
 			for stat, want := range map[string]string{"BROKER_ACK_NUMS": "6", "BROKER_CK_NUMS": ""} {
-				if resp := p.Call(protocol.CodeViewBrokerStatsData, fields("statsName", stat, "statsKey", "DefaultCluster"), nil); resp.Status != 0 {
+				if resp := p.Call(protocol.CodeViewBrokerStatsData, fields("statsName", stat, "statsKey", "DefaultCluster"),
+					nil); resp.Status != 0 {
 					t.Errorf("%s (%s): %s", stat, want, resp.Remark)
 				}
 			}
@@ -105,7 +107,8 @@ func TestPopRejections(t *testing.T) {
 		{"group off", protocol.CodePopMessage, brokertest.PopFields("off", "T"), 16},
 		{"bad filter", protocol.CodePopMessage, brokertest.PopFields("g", "T", "expType", "SQL92", "exp", "a >"), 23},
 		{"names too long", protocol.CodePopMessage, brokertest.PopFields(strings.Repeat("g", 250), "T"), 29},
-		{"held for longer than the timer can", protocol.CodePopMessage, brokertest.PopFields("h", "T", "invisibleTime", "999999999999"), 13},
+		{"held for longer than the timer can", protocol.CodePopMessage,
+			brokertest.PopFields("h", "T", "invisibleTime", "999999999999"), 13},
 		{"peek at an unknown topic", protocol.CodePeekMessage, brokertest.PopFields("g", "nowhere"), 17},
 		{"notification without topic", protocol.CodeNotification, fields("consumerGroup", "g"), 1},
 		{"polls of a queue too high", protocol.CodePollingInfo, brokertest.PopFields("g", "T", "queueId", "4"), 29},
@@ -140,7 +143,8 @@ func TestPopFewerQueues(t *testing.T) {
 		c.ReadQueueNums = 2
 		p.b.tables.Topics.Update(c)
 		last := held[3]
-		changed := p.MustCall(protocol.CodeChangeMessageInvisibleTime, brokertest.AckFields("G"+order, "T", &last, "invisibleTime", "60000"), nil)
+		changed := p.MustCall(protocol.CodeChangeMessageInvisibleTime,
+			brokertest.AckFields("G"+order, "T", &last, "invisibleTime", "60000"), nil)
 		var h protocol.ChangeInvisibleTimeResponseHeader
 		if err := h.Decode(changed.Fields); err != nil {
 			t.Fatal(err)
@@ -196,7 +200,8 @@ func TestPopWaits(t *testing.T) {
 		t.Errorf("one more than popPollingSize: code %d %s", got.Code, got.Remark)
 	}
 	begun := time.Now()
-	if got := p.Pop("I", "T", "pollTime", "250", "exp", "b"); got.Code != protocol.RespPollingTimeout || time.Since(begun) < 150*time.Millisecond {
+	if got := p.Pop("I", "T", "pollTime", "250", "exp", "b"); got.Code != protocol.RespPollingTimeout ||
+		time.Since(begun) < 150*time.Millisecond {
 		t.Errorf("code %d %s after %s, want 210 after 200 ms", got.Code, got.Remark, time.Since(begun))
 	}
 	if err := p.b.Close(); err != nil {
@@ -258,7 +263,8 @@ func TestPopLarge(t *testing.T) {
 	first := p.Pop("G", "T")
 	second := p.Pop("G", "T")
 	if len(peeked.Messages) != 3 || len(first.Messages) != 3 || first.Header.RestNum != 1 || len(second.Messages) != 1 {
-		t.Errorf("%d messages, %d left, then %d; %d were seen before", len(first.Messages), first.Header.RestNum, len(second.Messages), len(peeked.Messages))
+		t.Errorf("%d messages, %d left, then %d; %d were seen before", len(first.Messages), first.Header.RestNum,
+			len(second.Messages), len(peeked.Messages))
 	}
 }
 
@@ -283,7 +289,8 @@ func TestHeldPopsEvaluateFilterOnce(t *testing.T) {
 	p := startPeer(t)
 	asked := 0
 	for range 100 {
-		p.b.pop.heldPops.hold(countingPoller{&asked}, messageProbe{p: p.b.pop, k: protocol.TopicGroup{Topic: "T", Group: "G"}, queue: -1}, time.Now().Add(time.Hour), 1)
+		p.b.pop.heldPops.hold(countingPoller{&asked},
+			messageProbe{p: p.b.pop, k: protocol.TopicGroup{Topic: "T", Group: "G"}, queue: -1}, time.Now().Add(time.Hour), 1)
 	}
 	p.b.pop.heldPops.arrived(&store.Arrival{Topic: "T", Offset: 1})
 	if asked != 1 {
@@ -457,7 +464,8 @@ func TestSharedRetryTopic(t *testing.T) {
 	p.MustCall(protocol.CodeConsumerSendMsgBack, fields("group", "bill_eu_pay", "offset", number(at), "delayLevel", "1"), nil)
 	eventually(t, "the message that was sent back", func() bool { return p.b.store.MaxOffset(shared, 0) == 3 })
 
-	if got := p.Pull(brokertest.PullHeader("bill_eu_pay", shared, 0, 0, 0, "*")).Bodies(); !slices.Equal(got, []string{"of bill_eu_pay"}) {
+	if got := p.Pull(brokertest.PullHeader("bill_eu_pay", shared, 0, 0, 0, "*")).Bodies(); !slices.Equal(got,
+		[]string{"of bill_eu_pay"}) {
 		t.Errorf("bill_eu_pay pulls %q", got)
 	}
 	if got := p.Pull(brokertest.PullHeader("TOOLS_CONSUMER", shared, 0, 0, 0, "*")).Bodies(); len(got) != 3 {
@@ -487,7 +495,8 @@ func BenchmarkPopWaits(b *testing.B) {
 		b.Run(fmt.Sprint(groups), func(b *testing.B) {
 			w := newWaitTable(br.pop, false)
 			for i := range groups {
-				repeatingPoller{w, messageProbe{p: br.pop, k: protocol.TopicGroup{Topic: "T", Group: fmt.Sprint("group-", i)}, queue: -1}}.Wake()
+				repeatingPoller{w,
+					messageProbe{p: br.pop, k: protocol.TopicGroup{Topic: "T", Group: fmt.Sprint("group-", i)}, queue: -1}}.Wake()
 			}
 			for b.Loop() {
 				w.arrived(&store.Arrival{Topic: "T"})
@@ -529,7 +538,8 @@ func TestCanceledPops(t *testing.T) {
 	p.awaitHeldPops(3)
 	stranger := remoting.NewClient(remoting.ClientOptions{Timeout: time.Minute})
 	defer stranger.Close()
-	if _, err := stranger.Invoke(t.Context(), p.b.Addr(), &protocol.Command{Code: protocol.CodeUnregisterClient, Fields: fields("consumerGroup", "G")}); err != nil {
+	if _, err := stranger.Invoke(t.Context(), p.b.Addr(),
+		&protocol.Command{Code: protocol.CodeUnregisterClient, Fields: fields("consumerGroup", "G")}); err != nil {
 		t.Fatal(err)
 	}
 	p.MustCall(protocol.CodeCancelPop, brokertest.PopFields("G", "T", "pollId", "1"), nil)

@@ -141,7 +141,8 @@ func TestReviveStops(t *testing.T) {
 	p.Send("T", 0, "two", "")
 	v := p.popDue(1)
 	stop := make(chan struct{})
-	own, err := meta.New(vfs.OS, p.b.cfg.Get, brokertest.Log(t), func(...string) { close(stop) }) // by the retry topic of the first message
+	// by the retry topic of the first message
+	own, err := meta.New(vfs.OS, p.b.cfg.Get, brokertest.Log(t), func(...string) { close(stop) })
 	if err != nil || own.Load() != nil {
 		t.Fatal("no tables: ", err)
 	}
@@ -170,7 +171,9 @@ func TestReviveInParts(t *testing.T) {
 	var note reviveRecord
 	for i := range int64(count) {
 		p.Send("T", 0, fmt.Sprint(i), "")
-		ck := protocol.PopCheckpoint{BrokerName: p.b.Name(), Group: "G", Topic: "T", StartOffset: i, Num: 1, PopTime: begun + i*1000, InvisibleTime: 1}
+		ck := protocol.PopCheckpoint{
+			BrokerName: p.b.Name(), Group: "G", Topic: "T", StartOffset: i, Num: 1, PopTime: begun + i*1000, InvisibleTime: 1,
+		}
 		if status := p.b.pop.putCheckpoint(&note, 0, &ck); status != store.PutOK {
 			t.Fatal(status)
 		}
@@ -222,7 +225,11 @@ func TestPopFromDeleted(t *testing.T) {
 	p.b.tables.Offsets.Commit(k.TopicGroup, 0, 7)
 	q.mu.Unlock()
 	<-deleted
-	late := &popCall{popState: popState{p: p.b.pop, topic: old, group: p.b.tables.Groups.Get("G")}, h: protocol.PopMessageRequestHeader{MaxMsgNums: 1}}
+	late := &popCall{
+		popState: popState{p: p.b.pop, topic: old, group: p.b.tables.Groups.Get("G")}, h: protocol.PopMessageRequestHeader{
+			MaxMsgNums: 1,
+		},
+	}
 	late.begin()
 	late.popQueue(old, 0, 0)
 	late.body.release()

@@ -15,7 +15,10 @@ type noStore struct{}
 func (noStore) MaxOffset(string, int32) int64 { return 0 }
 
 func newTestHolds() *heldPulls {
-	return &heldPulls{store: noStore{}, cfg: func() *config.Config { return &config.Config{LongPollingEnable: true} }, queues: map[queueKey][]*pullCall{}, alarm: make(chan struct{}, 1)}
+	return &heldPulls{
+		store: noStore{}, cfg: func() *config.Config { return &config.Config{LongPollingEnable: true} },
+		queues: map[queueKey][]*pullCall{}, alarm: make(chan struct{}, 1),
+	}
 }
 
 // holdOne holds a pull of a queue.

@@ -210,7 +210,12 @@ func (p *Processor) commitIn(k protocol.TopicGroup, part *statictopic.Part, offs
 		return nil
 	}
 	_, err := p.Routes.CallPartOwner(k.Topic, part, protocol.NewRequest(protocol.CodeUpdateConsumerOffset,
-		&protocol.UpdateConsumerOffsetRequestHeader{ConsumerGroup: k.Group, Topic: k.Topic, QueueID: part.QueueID, CommitOffset: offset}))
+		&protocol.UpdateConsumerOffsetRequestHeader{
+			ConsumerGroup: k.Group,
+			Topic:         k.Topic,
+			QueueID:       part.QueueID,
+			CommitOffset:  offset,
+		}))
 	return err
 }
 

@@ -69,7 +69,8 @@ func timerRejection(cfg *config.Config, s store.Status) (protocol.ResponseCode, 
 		return protocol.RespSystemError, fmt.Sprintf("timer message is under flow control, max num limit is %d "+
 			"or the current value is greater than %d and less than %d, trigger random flow control", 2*n, n, 2*n)
 	case store.WheelTimerNotEnable:
-		return protocol.RespSystemError, fmt.Sprintf("accurate timer message is not enabled, timerWheelEnable is %t", cfg.TimerWheelEnable)
+		return protocol.RespSystemError, fmt.Sprintf("accurate timer message is not enabled, timerWheelEnable is %t",
+			cfg.TimerWheelEnable)
 	}
 	return protocol.RespSystemError, s.String()
 }

@@ -49,7 +49,9 @@ func startBroker(t testing.TB, cfg config.Config, log *slog.Logger) *testBroker 
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { b.Close() }) //nolint:errcheck // peer.close checks it
-	return &testBroker{b, p, p.Config, p.Store, p.Role, meta.Tables{Topics: p.Topics, Groups: p.Groups, Offsets: p.Offsets}, p.ha, p.Registrar}
+	return &testBroker{
+		b, p, p.Config, p.Store, p.Role, meta.Tables{Topics: p.Topics, Groups: p.Groups, Offsets: p.Offsets}, p.ha, p.Registrar,
+	}
 }
 
 // peer is a broker and a client that is connected to it.

@@ -33,8 +33,8 @@ import (
 // A log with damage in its unconfirmed end counts only up to its confirm offset. Records that no other replica has may be lost
 // from there, while later records and the saved offsets depend on them: an op message would end a transaction whose commit is
 // gone. Another replica has every acknowledged message, so that replica becomes master, and the damaged replica truncates the end
-// of its log as a slave. Until then the damaged replica stays unverified, even outside the SyncStateSet. Otherwise it would report
-// the full length of its log, and a member that has crashed would hand the group over to it.
+// of its log as a slave. Until then the damaged replica stays unverified, even outside the SyncStateSet. Otherwise it
+// would report the full length of its log, and a member that has crashed would hand the group over to it.
 //
 // Each acknowledged message has two copies, so it is safe to discount one log, but not two; see longestLog.
 
@@ -208,7 +208,8 @@ func (c *logCheck) step(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	best := longestLog(append([]replicaLog{{self, c.electionEntries()}}, logs...), members) // in a tie, this replica or else a member
+	// in a tie, this replica or else a member
+	best := longestLog(append([]replicaLog{{self, c.electionEntries()}}, logs...), members)
 	if best == self {
 		if !complete && master.MasterBrokerID == self && master.MasterEpoch == c.lastEpoch() && c.muted.Load() {
 			return errEpochOpen
@@ -228,10 +229,11 @@ func (c *logCheck) step(ctx context.Context) error {
 	return errors.Join(fmt.Errorf("replica %d has a longer log", best), err)
 }
 
-// hasCaughtUp reports whether the log has everything that a serving master had. A log with a damaged end must also have reached that
-// master's epoch, which it does only after it has truncated the records that the master lacks.
+// hasCaughtUp reports whether the log has everything that a serving master had. A log with a damaged end must also have
+// reached that master's epoch, which it does only after it has truncated the records that the master lacks.
 func (c *logCheck) hasCaughtUp() bool {
-	return c.goal != nil && positionOf(c.epochEntries()).compare(*c.goal) >= 0 && (!c.Identity.hasDamagedEnd() || c.lastEpoch() >= c.epoch)
+	return c.goal != nil && positionOf(c.epochEntries()).compare(*c.goal) >= 0 &&
+		(!c.Identity.hasDamagedEnd() || c.lastEpoch() >= c.epoch)
 }
 
 // catchUp follows a serving master. It returns nil if this log already has what the master had.
@@ -272,8 +274,8 @@ type replicaLog struct {
 
 // longestLog returns the id of the replica that has every acknowledged message. Of equal logs, the first wins.
 //
-// If several logs have a damaged end, they may hold all copies of a message. They then count in full, unless a member with an intact
-// log makes that unnecessary. The winner repairs its log from the others before it becomes master.
+// If several logs have a damaged end, they may hold all copies of a message. They then count in full, unless a member
+// with an intact log makes that unnecessary. The winner repairs its log from the others before it becomes master.
 func longestLog(logs []replicaLog, members []int64) int64 {
 	damaged, hasIntactMember := 0, false
 	for _, log := range logs {
@@ -366,8 +368,8 @@ func (r *replicasManager) adoptFormerID(ctx context.Context) (adopted bool, _ er
 // and has not just swapped addresses with another replica. The wait ends when the master removes the member, or with the next
 // election.
 //
-// The former id may have become the only member since adoptFormerID looked, through an election that was under way. checkFormerID then
-// returns the new id to the controllers, so that the broker applies again.
+// The former id may have become the only member since adoptFormerID looked, through an election that was under way.
+// checkFormerID then returns the new id to the controllers, so that the broker applies again.
 func (r *replicasManager) checkFormerID(ctx context.Context) error {
 	info, err := r.replicasInfo(ctx)
 	if err != nil {
@@ -382,7 +384,8 @@ func (r *replicasManager) checkFormerID(ctx context.Context) error {
 					BrokerIDs:   fmt.Sprint(r.Identity.ID()),
 					CleanLiving: true,
 				}, nil, nil)
-				return errors.Join(fmt.Errorf("this broker must take its former id %d, the only member of the SyncStateSet", member.BrokerID), err)
+				return errors.Join(fmt.Errorf("this broker must take its former id %d, the only member of the SyncStateSet", member.BrokerID),
+					err)
 			}
 			return fmt.Errorf("this broker has lost the store of replica %d, which is still in the SyncStateSet; if that has no "+
 				"other member, accept the loss with enableElectUncleanMaster=true on the controllers", member.BrokerID)

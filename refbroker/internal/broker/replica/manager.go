@@ -147,7 +147,8 @@ func (r *replicasManager) expiryTime() time.Duration {
 	return 3 * protocol.Millis(r.Config.Get().ControllerHeartbeatTimeout)
 }
 
-var errNoController = errors.New("no controller in controllerAddr has responded as the leader; start them, and list all of them there")
+var errNoController = errors.New(
+	"no controller in controllerAddr has responded as the leader; start them, and list all of them there")
 
 // callLeader sends a request to the leader of the controllers, and decodes the response's header into result unless result is
 // nil.

@@ -62,7 +62,8 @@ func loseTail(t *testing.T, dir string, from int64) {
 	if err == nil {
 		_, err = log.WriteAt(make([]byte, 1000), from)
 		// With a checkpoint that covers them, the bytes would count as damaged, and the broker would repair them.
-		err = errors.Join(err, log.Close(), os.Remove(filepath.Join(dir, "checkpoint")), os.Remove(filepath.Join(dir, "checkpoint.bak")),
+		err = errors.Join(err, log.Close(), os.Remove(filepath.Join(dir, "checkpoint")),
+			os.Remove(filepath.Join(dir, "checkpoint.bak")),
 			os.WriteFile(filepath.Join(dir, "abort"), nil, 0o600))
 	}
 	if err != nil {
@@ -120,7 +121,9 @@ func startWithJavaController(t *testing.T) (b *testBroker, requested *atomic.Boo
 		protocol.CodeControllerGetNextBrokerID: &protocol.GetNextBrokerIDResponseHeader{NextBrokerID: 2},
 		protocol.CodeControllerApplyBrokerID:   nil,
 		protocol.CodeControllerRegisterBroker:  nil,
-		protocol.CodeControllerGetReplicaInfo:  &protocol.GetReplicaInfoResponseHeader{MasterBrokerID: 1, MasterAddress: at.String(), MasterEpoch: 1},
+		protocol.CodeControllerGetReplicaInfo: &protocol.GetReplicaInfoResponseHeader{
+			MasterBrokerID: 1, MasterAddress: at.String(), MasterEpoch: 1,
+		},
 	})
 	java.Handle(protocol.CodeGetBrokerHAStatus, func(r *remoting.Request) { r.ReplyJSON(&protocol.HARuntimeInfo{Master: true}) })
 	requested = new(atomic.Bool)
@@ -208,12 +211,18 @@ func TestControllersOfDNS(t *testing.T) {
 		t.Errorf("with another address there are %v", got)
 	}
 	r.setControllers([]string{here})
-	brokertest.Eventually(t, "the address that does not respond is forgotten", func() bool { return slices.Equal(known(), []string{here}) })
+	brokertest.Eventually(t, "the address that does not respond is forgotten", func() bool {
+		return slices.Equal(known(), []string{here})
+	})
 
 	find := func(_ context.Context, host string) ([]string, error) {
 		return map[string][]string{"both": {"fd00::1", "10.0.0.2", "10.0.0.1"}, "new": {"fd00::1"}}[host], nil
 	}
-	c := config.Config{RoleSettings: config.RoleSettings{ControllerAddr: "both:1;new:1;both:1"}, LocateSettings: config.LocateSettings{ControllersByDNS: true}}
+	c := config.Config{
+		RoleSettings: config.RoleSettings{ControllerAddr: "both:1;new:1;both:1"}, LocateSettings: config.LocateSettings{
+			ControllersByDNS: true,
+		},
+	}
 	got, err := c.FindControllers(t.Context(), find, map[string][]string{})
 	if want := []string{"10.0.0.1:1", "10.0.0.2:1", "[fd00::1]:1"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("found %v, %v, want %v", got, err, want)
@@ -233,8 +242,10 @@ func TestServiceOfControllers(t *testing.T) {
 	}
 	t.Cleanup(func() { follower.Close() }) //nolint:errcheck // of no use
 	respondWith(follower, map[protocol.RequestCode]protocol.Header{
-		protocol.CodeBrokerHeartbeat:           nil,
-		protocol.CodeControllerGetMetadataInfo: &protocol.GetMetaDataResponseHeader{Peers: fmt.Sprintf("n0:%s;n1:%s;n2:127.0.0.1:1;", g.Controller.Addr(), own)},
+		protocol.CodeBrokerHeartbeat: nil,
+		protocol.CodeControllerGetMetadataInfo: &protocol.GetMetaDataResponseHeader{
+			Peers: fmt.Sprintf("n0:%s;n1:%s;n2:127.0.0.1:1;", g.Controller.Addr(), own),
+		},
 	})
 	p := startWith(t, g.ReplicaConfig(func(c *config.Config) {
 		c.ControllerAddr = service.String()
@@ -242,7 +253,9 @@ func TestServiceOfControllers(t *testing.T) {
 	}))
 	p.Send("T", 0, "m", "")
 	brokertest.Eventually(t, "only the controllers themselves get heartbeats", func() bool {
-		return !slices.ContainsFunc(p.b.replica.manager.currentLinks(), func(l *controllerLink) bool { return l.addr == service.String() })
+		return !slices.ContainsFunc(p.b.replica.manager.currentLinks(), func(l *controllerLink) bool {
+			return l.addr == service.String()
+		})
 	})
 }
 
@@ -263,7 +276,8 @@ func TestControllerClosesConnections(t *testing.T) {
 	cfg.ControllerAddr = brokertest.StartClosingServer(t)
 	live := conf.NewLive(&cfg, nil)
 	client := remoting.NewClient(remoting.ClientOptions{})
-	r := New(Deps{Config: live, Role: role.New(live), Client: peers.Client{Client: client}, Identity: newIdentity(vfs.OS, &cfg)}).manager
+	r := New(Deps{Config: live, Role: role.New(live), Client: peers.Client{Client: client},
+		Identity: newIdentity(vfs.OS, &cfg)}).manager
 	l := &controllerLink{r: r, addr: cfg.ControllerAddr, wakeup: make(chan struct{}, 1)}
 	if err := l.poll(t.Context()); err == nil {
 		t.Error("it has responded")
@@ -301,7 +315,9 @@ func TestForgottenReplica(t *testing.T) {
 	r.roleMu.Unlock()
 	older := r.applyRole(&protocol.MasterInfo{MasterBrokerID: 5}, &protocol.SyncStateSet{})
 	for _, err := range []error{unknown, older} {
-		for _, want := range []string{"brokerIdentity says that this broker has the id 77", "controllerAddr", "restore", "epochFileCheckpoint"} {
+		for _, want := range []string{
+			"brokerIdentity says that this broker has the id 77", "controllerAddr", "restore", "epochFileCheckpoint",
+		} {
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v, want %q", err, want)
 			}

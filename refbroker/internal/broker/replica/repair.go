@@ -177,7 +177,8 @@ func (r *repairer) fetchRecords(ctx context.Context, addr string, from, to int64
 	if err == nil {
 		err = protocol.DecodeHeader(resp.Fields, &h)
 	} else if protocol.IsResponseError(err, protocol.RespRequestCodeNotSupported) {
-		resp, err = r.Client.Call(ctx, addr, protocol.NewRequest(protocol.CodeViewMessageByID, &protocol.ViewMessageRequestHeader{Offset: from}))
+		resp, err = r.Client.Call(ctx, addr,
+			protocol.NewRequest(protocol.CodeViewMessageByID, &protocol.ViewMessageRequestHeader{Offset: from}))
 		if protocol.IsResponseError(err, protocol.RespSystemError) && strings.Contains(err.Error(), "can not find message") {
 			return store.Records{}, nil
 		}

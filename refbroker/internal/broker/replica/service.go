@@ -319,7 +319,11 @@ func (s *Service) exchangeHAInfo(r *remoting.Request) {
 
 // haInfo returns the header with which a master describes itself, in requests and responses alike.
 func (n *node) haInfo(flushOffset int64) *protocol.ExchangeHAInfoRequestHeader {
-	return &protocol.ExchangeHAInfoRequestHeader{MasterHAAddress: n.Role.HAAddr(), MasterFlushOffset: flushOffset, MasterAddress: n.Role.Addr()}
+	return &protocol.ExchangeHAInfoRequestHeader{
+		MasterHAAddress:   n.Role.HAAddr(),
+		MasterFlushOffset: flushOffset,
+		MasterAddress:     n.Role.Addr(),
+	}
 }
 
 // roleChanged handles NOTIFY_BROKER_ROLE_CHANGED.

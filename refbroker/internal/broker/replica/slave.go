@@ -238,16 +238,17 @@ func (s *Service) FetchCompacted(topic string, queue int32, offset int64) (recor
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), peers.Timeout)
 	defer cancel()
-	resp, err := s.Client.Invoke(ctx, addr, &protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
-		ConsumerGroup:  protocol.ToolsGroup,
-		Topic:          topic,
-		QueueID:        queue,
-		QueueOffset:    offset,
-		MaxMsgNums:     32,
-		SysFlag:        protocol.PullSubscription,
-		Subscription:   "*",
-		ExpressionType: protocol.ExpressionTag,
-	}})
+	resp, err := s.Client.Invoke(ctx, addr,
+		&protocol.Command{Code: protocol.CodePullMessage, Header: &protocol.PullMessageRequestHeader{
+			ConsumerGroup:  protocol.ToolsGroup,
+			Topic:          topic,
+			QueueID:        queue,
+			QueueOffset:    offset,
+			MaxMsgNums:     32,
+			SysFlag:        protocol.PullSubscription,
+			Subscription:   "*",
+			ExpressionType: protocol.ExpressionTag,
+		}})
 	if err != nil {
 		return nil, 0, err
 	}

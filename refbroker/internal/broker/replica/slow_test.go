@@ -20,7 +20,8 @@ func TestMachineReset(t *testing.T) {
 			g := brokertest.StartGroup(t, ownController(t))
 			cfg := g.ReplicaConfig(brokertest.OwnAddress(t))
 			old := startWith(t, cfg)
-			next := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.BrokerHeartbeatInterval = 60_000 })) // a new controller gets its heartbeat late
+			// a new controller gets its heartbeat late
+			next := startWith(t, g.ReplicaConfig(func(c *config.Config) { c.BrokerHeartbeatInterval = 60_000 }))
 			old.awaitInSync(2)
 			old.Send("T", 0, "m0", "")
 			end := old.b.store.MaxPhysical()

@@ -87,7 +87,9 @@ func (s *slaveSync) progressTables() []progressTable {
 	}
 	if s.Timer != nil {
 		all = append(all, progressTable{"timer metrics", protocol.CodeGetTimerMetrics, s.Timer.Metrics().Replace, nil},
-			progressTable{"timer checkpoint", protocol.CodeGetTimerCheckPoint, withCheckpoint(s.Timer.SyncCheckpoint), withCheckpoint(s.Timer.Rewind)})
+			progressTable{
+				"timer checkpoint", protocol.CodeGetTimerCheckPoint, withCheckpoint(s.Timer.SyncCheckpoint), withCheckpoint(s.Timer.Rewind),
+			})
 	}
 	return all
 }

@@ -39,11 +39,15 @@ func TestForeignMaster(t *testing.T) {
 	t.Parallel()
 	names := brokertest.StartNameServer(t)
 	master := startPeer(t, brokertest.WithNameServer(names, brokertest.OwnAddress(t)))
-	brokertest.Eventually(t, "the name server knows it", func() bool { return master.b.registrar.RegisteredMaster(t.Context()) != "" })
+	brokertest.Eventually(t, "the name server knows it", func() bool {
+		return master.b.registrar.RegisteredMaster(t.Context()) != ""
+	})
 	master.Send("T", 0, "m", "")
-	resp, err := master.Conn.Invoke(t.Context(), names.Addr().String(), &protocol.Command{ // as if it had another one's address by now
+	// as if it had another one's address by now
+	resp, err := master.Conn.Invoke(t.Context(), names.Addr().String(), &protocol.Command{
 		Code: protocol.CodeRegisterBroker, Version: protocol.Version,
-		Fields: brokertest.Fields("clusterName", "DefaultCluster", "brokerName", "gone", "brokerAddr", master.b.Addr(), "brokerId", "0", "haServerAddr", master.b.role.HAAddr()),
+		Fields: brokertest.Fields("clusterName", "DefaultCluster", "brokerName", "gone", "brokerAddr", master.b.Addr(),
+			"brokerId", "0", "haServerAddr", master.b.role.HAAddr()),
 	})
 	if err != nil || resp.Status != protocol.RespSuccess {
 		t.Fatal(resp, err)
@@ -91,7 +95,9 @@ func scriptedMaster(t *testing.T, pages []sentPage, skips *[]string) string {
 		if p.total > 0 {
 			result = brokertest.Fields("totalTopicNum", strconv.Itoa(p.total))
 		}
-		respond(r, result, &protocol.TopicConfigTable{DataVersion: protocol.DataVersion{Counter: int64(p.version)}, TopicConfigTable: brokertest.NumberedTopics(p.from, p.to)})
+		respond(r, result, &protocol.TopicConfigTable{
+			DataVersion: protocol.DataVersion{Counter: int64(p.version)}, TopicConfigTable: brokertest.NumberedTopics(p.from, p.to),
+		})
 	})
 	at, err := s.Listen("127.0.0.1:0")
 	if err != nil {

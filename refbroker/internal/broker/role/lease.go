@@ -43,7 +43,11 @@ type grant struct {
 }
 
 func newLease(cfg *config.Config) *Lease {
-	return &Lease{disabled: !cfg.EnableControllerMode || !cfg.FenceWithoutControllers, origin: time.Now(), grants: map[string]grant{}}
+	return &Lease{
+		disabled: !cfg.EnableControllerMode || !cfg.FenceWithoutControllers,
+		origin:   time.Now(),
+		grants:   map[string]grant{},
+	}
 }
 
 // SetControllerCount sets the number of controllers. With DNS the highest number seen counts, because DNS omits

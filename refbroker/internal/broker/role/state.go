@@ -31,7 +31,12 @@ type State struct {
 // New returns the state of a broker that has no role yet, which counts as a slave.
 func New(live *conf.Live[config.Config]) *State {
 	cfg := live.Get()
-	s := &State{cfg: live, elected: cfg.EnableControllerMode, lease: newLease(cfg), master: MasterInfo{wakeup: make(chan struct{}, 1)}}
+	s := &State{
+		cfg:     live,
+		elected: cfg.EnableControllerMode,
+		lease:   newLease(cfg),
+		master:  MasterInfo{wakeup: make(chan struct{}, 1)},
+	}
 	s.tenure.Store(NewTenure(false, cfg.BrokerID))
 	s.SetAddr("")
 	return s

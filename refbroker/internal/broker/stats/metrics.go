@@ -70,7 +70,8 @@ func NewMetrics(isSystem func(topic string) bool) *Metrics {
 		isSystem: isSystem,
 		in:       counter("messages_in_total", "Messages that were sent.", "topic", "message_type", "is_system"),
 		inBytes:  counter("throughput_in_total", "Bytes of the messages that were sent.", "topic", "message_type", "is_system"),
-		sizes:    histogram("message_size", "Size of messages that were sent, bytes.", sizeBuckets, "topic", "message_type", "is_system"),
+		sizes: histogram("message_size", "Size of messages that were sent, bytes.", sizeBuckets, "topic", "message_type",
+			"is_system"),
 		calls: histogram("rpc_latency_milliseconds", "Time from a request to its response.", callBuckets,
 			"protocol_type", "request_code", "response_code", "is_long_polling", "result"),
 		ended: map[int32]*prometheus.CounterVec{

@@ -102,7 +102,8 @@ func TestLatenciesInSeconds(t *testing.T) {
 		for _, b := range got.Histogram.Bucket {
 			bounds = append(bounds, b.GetUpperBound())
 		}
-		if n, sum := got.Histogram.GetSampleCount(), got.Histogram.GetSampleSum(); n != 2 || sum != 61 || !slices.Equal(bounds, c.bounds) {
+		if n, sum := got.Histogram.GetSampleCount(), got.Histogram.GetSampleSum(); n != 2 || sum != 61 ||
+			!slices.Equal(bounds, c.bounds) {
 			t.Errorf("%s: %d with the sum %v, bounds %v", c.name, n, sum, bounds)
 		}
 	}
@@ -144,7 +145,8 @@ func TestStatisticsLimit(t *testing.T) {
 	for i := range dayReadings {
 		s.SampleMeters(now.Add(time.Duration(i)*dayInterval), func(func(*Topic)) {})
 	}
-	if first := s.findGroupStats(protocol.TopicGroup{Topic: "T", Group: "0"}); len(first.acks.day) != 2 || len(s.acks.day) != dayReadings {
+	if first := s.findGroupStats(protocol.TopicGroup{Topic: "T", Group: "0"}); len(first.acks.day) != 2 ||
+		len(s.acks.day) != dayReadings {
 		t.Errorf("a pair has %d readings, and the broker %d", len(first.acks.day), len(s.acks.day))
 	}
 }

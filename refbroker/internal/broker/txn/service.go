@@ -100,7 +100,8 @@ func New(d Deps) *Service {
 		wakeup: make(chan struct{}, 1),
 	}
 	var err error
-	t.Counts, err = timer.OpenCounts(d.FS, d.Log, filepath.Join(d.Config.Get().ConfigDir(), "transactionMetrics"), "transactionCount")
+	t.Counts, err = timer.OpenCounts(d.FS, d.Log, filepath.Join(d.Config.Get().ConfigDir(), "transactionMetrics"),
+		"transactionCount")
 	if err != nil {
 		d.Log.Warn("transaction metrics cannot be read and begin at 0", "err", err)
 	}

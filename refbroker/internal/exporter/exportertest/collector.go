@@ -59,7 +59,9 @@ func NewCollector(t testing.TB) *Collector {
 func (c *Collector) Next() Export { return <-c.got }
 
 // Export implements the service of a collector.
-func (c *Collector) Export(ctx context.Context, r *collector.ExportMetricsServiceRequest) (*collector.ExportMetricsServiceResponse, error) {
+func (c *Collector) Export(
+	ctx context.Context, r *collector.ExportMetricsServiceRequest,
+) (*collector.ExportMetricsServiceResponse, error) {
 	header, _ := metadata.FromIncomingContext(ctx)
 	for _, m := range r.ResourceMetrics {
 		select {

@@ -31,12 +31,16 @@ func Dial(t testing.TB, addr, id string, more ...grpc.DialOption) (v2.MessagingS
 	}
 	conn, err := grpc.NewClient(addr, append([]grpc.DialOption{
 		grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})),
-		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, r, reply any, c *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			return call(withMetadata(ctx), method, r, reply, c, opts...)
-		}),
-		grpc.WithStreamInterceptor(func(ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, call grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-			return call(withMetadata(ctx), d, c, method, opts...)
-		}),
+		grpc.WithUnaryInterceptor(
+			func(ctx context.Context, method string, r, reply any, c *grpc.ClientConn, call grpc.UnaryInvoker,
+				opts ...grpc.CallOption) error {
+				return call(withMetadata(ctx), method, r, reply, c, opts...)
+			}),
+		grpc.WithStreamInterceptor(
+			func(ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, call grpc.Streamer,
+				opts ...grpc.CallOption) (grpc.ClientStream, error) {
+				return call(withMetadata(ctx), d, c, method, opts...)
+			}),
 	}, more...)...)
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +55,9 @@ func SendRequest(topic, body string, change func(*v2.SystemProperties)) *v2.Send
 	if change != nil {
 		change(system)
 	}
-	return &v2.SendMessageRequest{Messages: []*v2.Message{{Topic: &v2.Resource{Name: topic}, Body: []byte(body), SystemProperties: system}}}
+	return &v2.SendMessageRequest{
+		Messages: []*v2.Message{{Topic: &v2.Resource{Name: topic}, Body: []byte(body), SystemProperties: system}},
+	}
 }
 
 // SendUntilStored retries a send until a broker has stored it, because the proxy gives each attempt only two

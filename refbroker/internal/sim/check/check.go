@@ -48,11 +48,12 @@ type Rule string
 
 // The rules. Each is a sentence of docs/reference/guarantees.md.
 const (
-	copiesLost      Rule = "copies lost"      // the hazards of the configuration threaten the record
-	masterBehind    Rule = "master behind"    // the final master may lack the record
-	logDamaged      Rule = "log damaged"      // a record that only the damaged replica had leaves a gap
-	readBeforeLoss  Rule = "read before loss" // the group had read another message at that offset
-	secondCopyLost  Rule = "second copy lost" // a timer, transaction or retry was stored again, in a part of the log that was given up
+	copiesLost     Rule = "copies lost"      // the hazards of the configuration threaten the record
+	masterBehind   Rule = "master behind"    // the final master may lack the record
+	logDamaged     Rule = "log damaged"      // a record that only the damaged replica had leaves a gap
+	readBeforeLoss Rule = "read before loss" // the group had read another message at that offset
+	// a timer, transaction or retry was stored again, in a part of the log that was given up
+	secondCopyLost  Rule = "second copy lost"
 	slaveStartsLate Rule = "slave starts late"
 	deposedMaster   Rule = "deposed master"
 	recentFault     Rule = "recent fault"

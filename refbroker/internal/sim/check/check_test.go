@@ -57,7 +57,8 @@ func (r *run) op(kind history.OpKind, start float64, addr string, messages ...hi
 }
 
 func (r *run) fault(kind history.FaultKind, start float64, nodes string) {
-	r.Faults = append(r.Faults, history.Fault{Kind: kind, Start: seconds(start), End: seconds(start + 2), Nodes: strings.Split(nodes, "")})
+	r.Faults = append(r.Faults,
+		history.Fault{Kind: kind, Start: seconds(start), End: seconds(start + 2), Nodes: strings.Split(nodes, "")})
 }
 
 func (r *run) damage(kind history.FaultKind, part history.StorePart, start float64, node string) {
@@ -379,7 +380,9 @@ func TestRules(t *testing.T) {
 			r.op(history.Pop, 40, "a", at(1, 0), history.Message{ID: 1, Queue: queue, Offset: history.NoOffset, Retry: true})
 		}, fault(history.Kill, 11, "a")},
 		{"went back", StaleOffset, func(r *run) { offsets(r, 1) }, fault(history.Kill, 31, "a")},
-		{"deleted tables", StaleOffset, func(r *run) { offsets(r, 1) }, func(r *run) { r.damage(history.DeleteFile, history.Tables, 48, "a") }},
+		{"deleted tables", StaleOffset, func(r *run) { offsets(r, 1) }, func(r *run) {
+			r.damage(history.DeleteFile, history.Tables, 48, "a")
+		}},
 		{"too high", InventedOffset, func(r *run) { offsets(r, 3) }, nil},
 		{"no send", Unavailable, func(r *run) { r.Ops[1].Outcome = history.Unknown }, nil},
 		{"late send", Unavailable, func(r *run) { r.Ops[1].End += RecoveryTime }, nil},

@@ -145,7 +145,8 @@ func (c *checker) checkOffset(query *history.Op, commits []*history.Op) {
 	// Offsets are saved and copied periodically, so the commit is at risk until that has happened without a fault.
 	saved := last.End + c.Config.OffsetInterval
 	excused := cmp.Or(periodicCopy.when(query.Addr != last.Addr && query.Start <= saved),
-		recentFault.when(c.isDisturbed(b.group, last.Start, min(saved, query.End))), copiesLost.when(b.isDamaged(last.Start, query.End, history.Tables)))
+		recentFault.when(c.isDisturbed(b.group, last.Start, min(saved, query.End))),
+		copiesLost.when(b.isDamaged(last.Start, query.End, history.Tables)))
 	c.anomaly(StaleOffset, excused, "the %s got offset %d of %v after the %s had set %d",
 		c.describe(query), query.Offset, query.Queue, c.describe(last), last.Offset)
 }

@@ -21,7 +21,8 @@ func (c *checker) checkAvailability() {
 		if g.master == nil {
 			c.anomaly(Unavailable, "", "%s does not have exactly one master at the end", g.name)
 		} else if !slices.ContainsFunc(c.ops, func(op *history.Op) bool {
-			return op.Kind == history.Send && op.Outcome == history.OK && c.brokers[op.Addr].group == g && op.Start >= c.Healed && c.isInTime(op)
+			return op.Kind == history.Send && op.Outcome == history.OK && c.brokers[op.Addr].group == g &&
+				op.Start >= c.Healed && c.isInTime(op)
 		}) {
 			c.anomaly(Unavailable, "", "%s acknowledged no send within %v after the last fault", g.name, RecoveryTime)
 		}
@@ -49,7 +50,8 @@ func (c *checker) checkDelivery() {
 			c.checkConsumed(m, c.groups[i], consumed)
 		case i >= 0 || m.isDirect(): // reported by checkAvailability or checkDurability
 		case m.Transactional && m.commit == nil:
-			c.anomaly(Undelivered, masterBehind.when(c.mayLeaveMaster(r)), "transaction #%d was never checked after the %s", m.ID, c.describe(m.ack))
+			c.anomaly(Undelivered, masterBehind.when(c.mayLeaveMaster(r)), "transaction #%d was never checked after the %s",
+				m.ID, c.describe(m.ack))
 		default:
 			excused := cmp.Or(masterBehind.when(c.mayLeaveMaster(r)), secondCopyLost.when(c.hasGivenUpSince(r.group, m.sent)))
 			c.anomaly(Undelivered, excused, "#%d never reached its queue after the %s", m.ID, c.describe(m.ack))
@@ -65,7 +67,8 @@ func (c *checker) checkCopied(m *message, g *group) {
 		}
 		// A slave that is ahead of its configured master stops, and an empty one starts at the master's last file.
 		// That does not explain the lack of a message that was sent after the faults.
-		stuck := b.Slave && (c.isMasterErased(record{group: g, end: c.End}) || b.isDamaged(0, c.End, history.CommitLog) || c.mayStartAfter(b, m))
+		stuck := b.Slave &&
+			(c.isMasterErased(record{group: g, end: c.End}) || b.isDamaged(0, c.End, history.CommitLog) || c.mayStartAfter(b, m))
 		excused := slaveStartsLate.when(stuck && c.isDisturbed(g, m.sent, c.End))
 		c.anomaly(Lagging, excused, "%s lacks #%d, which master %s has at %v", b.Name, m.ID, g.master.Name, g.master.copies[m.ID][0])
 	}
@@ -111,7 +114,8 @@ func (c *checker) excuseLostRetry(group string, m *message, g *group) Rule {
 	for op, seen := range c.each(history.SendBack, history.Pop) {
 		switch {
 		case op.Group != group || seen.ID != m.ID:
-		case (op.Kind == history.SendBack || g.hasDamagedLog(c.End)) && c.mayLeaveMaster(record{group: g, start: op.Start, end: op.End}):
+		case (op.Kind == history.SendBack || g.hasDamagedLog(c.End)) &&
+			c.mayLeaveMaster(record{group: g, start: op.Start, end: op.End}):
 			return masterBehind
 		case c.hasGivenUpSince(g, op.Start):
 			return secondCopyLost

@@ -62,12 +62,14 @@ func (c *checker) checkReads() {
 			continue
 		}
 		if early := m.Due - c.Config.TimerPrecision - op.End; early > 0 && !c.Config.IsRecommended() {
-			c.anomaly(Early, clockJump.when(early <= c.clockError(m.sent, op.End)), "the %s got #%d, which is due at %.3f", c.describe(op), m.ID, m.Due.Seconds())
+			c.anomaly(Early, clockJump.when(early <= c.clockError(m.sent, op.End)), "the %s got #%d, which is due at %.3f",
+				c.describe(op), m.ID, m.Due.Seconds())
 		}
 		at := positionOf(seen)
 		master := b.group.master
 		if seen.Offset != history.NoOffset && master != nil && master.log[at] != m.ID {
-			c.anomaly(Conflict, masterBehind.when(c.mayLeaveMaster(c.recordAt(m, at, b.group))), "the %s got #%d at %v, but master %s has %s",
+			c.anomaly(Conflict, masterBehind.when(c.mayLeaveMaster(c.recordAt(m, at, b.group))),
+				"the %s got #%d at %v, but master %s has %s",
 				c.describe(op), m.ID, at, master.Name, master.entry(at))
 		}
 	}
@@ -80,7 +82,9 @@ func (c *checker) checkGap(b *broker, want int64, got position, at history.Time,
 		return
 	}
 	isLost := got.offset > want && b.group.hasDamagedLog(at)
-	if c.Config.IsRecommended() && isLost && !slices.ContainsFunc(b.group.brokers, func(o *broker) bool { return o.holdsAny(got.queue, want, got.offset) }) {
+	if c.Config.IsRecommended() && isLost && !slices.ContainsFunc(b.group.brokers, func(o *broker) bool {
+		return o.holdsAny(got.queue, want, got.offset)
+	}) {
 		return
 	}
 	c.anomaly(Skipped, logDamaged.when(isLost), "%s %v instead of offset %d", who(), got, want)
@@ -234,6 +238,7 @@ func (c *checker) checkLease(send *history.Op) {
 	}
 	isMaster := func(s history.SyncState) bool { return s.Master == send.Addr }
 	if states := r.group.statesDuring(r.start, r.end); len(states) > 0 && !slices.ContainsFunc(states, isMaster) {
-		c.anomaly(TwoMasters, deposedMaster.when(c.contestedSince(r) < r.start), "the %s was acknowledged by a master that had been replaced", c.describe(send))
+		c.anomaly(TwoMasters, deposedMaster.when(c.contestedSince(r) < r.start),
+			"the %s was acknowledged by a master that had been replaced", c.describe(send))
 	}
 }

@@ -24,7 +24,9 @@ type hazard struct {
 var (
 	masterErased  = hazard{"its master is erased", (*checker).isMasterErased}
 	copiesErased  = hazard{"`inSyncReplicas` replicas are erased, the master included", (*checker).areCopiesErased}
-	membersErased = hazard{"all members of the SyncStateSet are erased, and at least `minInSyncReplicas`", (*checker).areMembersErased}
+	membersErased = hazard{
+		"all members of the SyncStateSet are erased, and at least `minInSyncReplicas`", (*checker).areMembersErased,
+	}
 	earlyFailover = hazard{"another master is elected before the slaves have caught up", (*checker).hasEarlyFailover}
 	uncleanMaster = hazard{"a replica is elected that is out of sync or was erased", (*checker).hasUncleanMaster}
 )
@@ -87,7 +89,9 @@ func (c *checker) mayLeaveMaster(r record) bool {
 // losesMasterEarly reports whether the master that wrote a record was erased, or was replaced before the slaves had
 // caught up.
 func (c *checker) losesMasterEarly(r record) bool {
-	states := filter(r.group.statesDuring(c.contestedSince(r), c.replicated(r)), func(s history.SyncState) bool { return s.Master != "" })
+	states := filter(r.group.statesDuring(c.contestedSince(r), c.replicated(r)), func(s history.SyncState) bool {
+		return s.Master != ""
+	})
 	return slices.ContainsFunc(states, func(s history.SyncState) bool {
 		return s.Master != states[0].Master || c.isErased(c.brokers[s.Master], r)
 	})

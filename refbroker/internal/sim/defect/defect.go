@@ -22,10 +22,11 @@ type Defect struct {
 	Effect string
 	Commit string       // that fixed it, if it is from the project's history
 	Breaks []check.Kind // only these violations count as finding it
-	Needs  string       // to save time, only seeds with all of these run: replication, fault, !fault, calm, message, group, key=value
-	File   string       // from the top of the repository
-	Old    string       // occurs once in File
-	New    string       // § stands for Old, and ACTIVE for the condition; if that is false, it must do what Old does
+	// to save time, only seeds with all of these run: replication, fault, !fault, calm, message, group, key=value
+	Needs string
+	File  string // from the top of the repository
+	Old   string // occurs once in File
+	New   string // § stands for Old, and ACTIVE for the condition; if that is false, it must do what Old does
 }
 
 const declaration = "package %s\n\nimport \"os\"\n\nvar activeDefect = os.Getenv(%q)\n"
@@ -42,7 +43,8 @@ func Plant(repository fs.FS) (map[string]string, error) {
 			files[d.File] = string(source)
 		}
 		if n := strings.Count(files[d.File], d.Old); n != 1 {
-			return nil, fmt.Errorf("defect %s: %s contains %q %d times; adapt refbroker/internal/sim/defect/all.go", d.Name, d.File, d.Old, n)
+			return nil, fmt.Errorf("defect %s: %s contains %q %d times; adapt refbroker/internal/sim/defect/all.go", d.Name,
+				d.File, d.Old, n)
 		}
 		text := strings.NewReplacer("§", d.Old, "ACTIVE", fmt.Sprintf("(activeDefect == %q)", d.Name)).Replace(d.New)
 		files[d.File] = strings.Replace(files[d.File], d.Old, text, 1)

@@ -62,7 +62,8 @@ func TestFailedStart(t *testing.T) {
 		undo()
 		_, env := startIdle(m)
 		m.FailSyncs(1)
-		if cached, synced := vfs.WriteFile(env.FS, "/f", []byte("x"), false), env.FS.SyncDir("/"); cached != nil || !errors.Is(synced, syscall.EIO) {
+		if cached, synced := vfs.WriteFile(env.FS, "/f", []byte("x"), false), env.FS.SyncDir("/"); cached != nil ||
+			!errors.Is(synced, syscall.EIO) {
 			t.Errorf("with failing syncs: write %v, sync %v", cached, synced)
 		}
 	})

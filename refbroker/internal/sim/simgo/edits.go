@@ -74,7 +74,8 @@ var edits = []edit{
 
 	// Nothing is left over from earlier seeds.
 	{"sync/pool.go", "type Pool struct {", "§ simBubble uint64; simStack []any"},
-	{"sync/pool.go", "func (p *Pool) Put(x any) {", "§ if items := p.simItems(); items != nil && x != nil { *items = append(*items, x); return }"},
+	{"sync/pool.go", "func (p *Pool) Put(x any) {",
+		"§ if items := p.simItems(); items != nil && x != nil { *items = append(*items, x); return }"},
 	{"sync/pool.go", "func (p *Pool) Get() any {", "§ if items := p.simItems(); items != nil { return p.simGet(items) }"},
 	{"sync/oncefunc.go", "func OnceValue[", "func sharedOnceValue["},
 

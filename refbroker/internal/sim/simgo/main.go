@@ -77,7 +77,8 @@ func run(defects bool, verb string, args []string) error {
 		return err
 	}
 	if verb == "test" {
-		// Packages read GOMAXPROCS when they are initialized, so a scenario replays exactly only in the environment of simrun's workers.
+		// Packages read GOMAXPROCS when they are initialized, so a scenario replays exactly only in the environment of
+		// simrun's workers.
 		args = append([]string{"-exec", "env GOMAXPROCS=1 TZ=UTC"}, args...)
 	}
 	// With -trimpath, the build cache does not depend on the temporary paths.

@@ -35,14 +35,19 @@ func TestTap(t *testing.T) {
 	t.Parallel()
 	const none = history.NoOffset
 	queue := history.Queue{Topic: Topic, Broker: "a", ID: 1}
-	send := &protocol.Command{Code: protocol.CodeSendMessageV2, Body: bodyOf(1), Header: &protocol.SendMessageRequestHeader{Topic: Topic, QueueID: 1}}
+	send := &protocol.Command{
+		Code: protocol.CodeSendMessageV2, Body: bodyOf(1), Header: &protocol.SendMessageRequestHeader{Topic: Topic, QueueID: 1},
+	}
 	stored := &protocol.SendMessageResponseHeader{MsgID: "id", QueueID: 1, QueueOffset: 7}
 	sent := func(outcome history.Outcome, offset int64) []history.Op {
 		return []history.Op{{
-			Kind: history.Send, Outcome: outcome, Queue: queue, Offset: none, Messages: []history.Message{{ID: 1, Queue: queue, Offset: offset}},
+			Kind: history.Send, Outcome: outcome, Queue: queue, Offset: none, Messages: []history.Message{
+				{ID: 1, Queue: queue, Offset: offset},
+			},
 		}}
 	}
-	pull := protocol.NewRequest(protocol.CodePullMessage, &protocol.PullMessageRequestHeader{ConsumerGroup: "g", Topic: Topic, QueueID: 1, QueueOffset: 7})
+	pull := protocol.NewRequest(protocol.CodePullMessage,
+		&protocol.PullMessageRequestHeader{ConsumerGroup: "g", Topic: Topic, QueueID: 1, QueueOffset: 7})
 	record := func(body []byte, key string) *protocol.Command {
 		return &protocol.Command{Body: protocol.AppendMessage(nil, &protocol.Message{
 			Topic: Topic, QueueID: 1, QueueOffset: 7, Body: body, Properties: protocol.SetProperty("", protocol.PropKeys, key),
@@ -63,7 +68,8 @@ func TestTap(t *testing.T) {
 		want              []history.Op
 	}{
 		{"acknowledged", send, &protocol.Command{Header: stored}, sent(history.OK, 7)},
-		{"not replicated", send, &protocol.Command{Status: protocol.RespFlushSlaveTimeout, Header: stored}, sent(history.Unknown, none)},
+		{"not replicated", send, &protocol.Command{Status: protocol.RespFlushSlaveTimeout, Header: stored},
+			sent(history.Unknown, none)},
 		{"rejected", send, &protocol.Command{Status: protocol.RespSystemBusy}, sent(history.Fail, none)},
 		{"no response", send, nil, sent(history.Unknown, none)},
 		{"pulled", pull, record(bodyOf(1), "1"), pulled(false)},

@@ -475,7 +475,8 @@ func TestFlipBitSurvivesPowerLoss(t *testing.T) {
 	f := create(t, d, "/f")
 	mustWrite(t, f, []byte{0xff}, 5*pageSize)
 	must(t, f.Truncate(9*pageSize), f.Sync(), d.SyncDir("/"))
-	if first, after := vfs.NextData(f, 1, 9*pageSize), vfs.NextData(f, 6*pageSize, 9*pageSize); first != 5*pageSize || after != 9*pageSize {
+	if first, after := vfs.NextData(f, 1, 9*pageSize), vfs.NextData(f, 6*pageSize, 9*pageSize); first != 5*pageSize ||
+		after != 9*pageSize {
 		t.Errorf("data at %d and %d", first, after)
 	}
 	at, err := d.FlipBit("/f")

@@ -20,7 +20,9 @@ func TestOutputIsCurrent(t *testing.T) {
 
 func TestBadTagsAreRejected(t *testing.T) {
 	t.Parallel()
-	for _, decl := range []string{"A float64 `field:\"a\"`", "A, B string `field:\"a\"`", "A string `field:\"a,requird\"`", "A string `json:\"a\"`"} {
+	for _, decl := range []string{
+		"A float64 `field:\"a\"`", "A, B string `field:\"a\"`", "A string `field:\"a,requird\"`", "A string `json:\"a\"`",
+	} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, "header.go"), []byte("package p\ntype H struct{"+decl+"}"), 0o644); err != nil {
 			t.Fatal(err)

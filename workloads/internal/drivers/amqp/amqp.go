@@ -25,7 +25,14 @@ import (
 const Name = "amqp"
 
 // Spec describes the driver.
-var Spec = driver.Spec{Name: Name, Systems: []string{"activemq", "artemis"}, Describe: Describe, New: New, NewAdmin: NewAdmin, Port: 5672}
+var Spec = driver.Spec{
+	Name:     Name,
+	Systems:  []string{"activemq", "artemis"},
+	Describe: Describe,
+	New:      New,
+	NewAdmin: NewAdmin,
+	Port:     5672,
+}
 
 // Describe returns what the driver can do with a system. It has no client options.
 func Describe(o driver.Options) (driver.Capabilities, error) {

@@ -18,7 +18,9 @@ func TestSelector(t *testing.T) {
 
 func TestClassicCannotShareAFilter(t *testing.T) {
 	t.Parallel()
-	plan := &workloads.Plan{Consumers: []workloads.Consumer{{Name: "paid", Tags: "paid", Members: 1}, {Name: "all", Tags: "*", Members: 2}}}
+	plan := &workloads.Plan{
+		Consumers: []workloads.Consumer{{Name: "paid", Tags: "paid", Members: 1}, {Name: "all", Tags: "*", Members: 2}},
+	}
 	expect := func(system string, refused bool) {
 		t.Helper()
 		if err := driver.CheckPlan(plan, must(Describe(driver.Options{System: system}))); (err != nil) != refused {

@@ -25,7 +25,8 @@ var body = make([]byte, 1024)
 func BenchmarkAgainstBareClient(b *testing.B) {
 	p := must(profiles.Load("artemis-single"))
 	p.Java.Heap = "512m"
-	cluster, err := p.Start(b.Context(), profiles.Options{Dir: b.TempDir(), Overrides: map[string]string{"persistence-enabled": "false"}})
+	cluster, err := p.Start(b.Context(),
+		profiles.Options{Dir: b.TempDir(), Overrides: map[string]string{"persistence-enabled": "false"}})
 	if err != nil {
 		b.Fatalf("Artemis does not start: %v", err)
 	}
@@ -73,7 +74,8 @@ func sendBare(ctx context.Context, o driver.Options) time.Duration {
 	c := must(client.Dial(ctx, "amqp://"+o.Addresses[0], &client.ConnOptions{SASLType: client.SASLTypeAnonymous()}))
 	defer func() { check(c.Close()) }()
 	session := must(c.NewSession(ctx, nil))
-	link := must(session.NewSender(ctx, topic, &client.SenderOptions{TargetCapabilities: isTopic, SettlementMode: client.SenderSettleModeUnsettled.Ptr()}))
+	link := must(session.NewSender(ctx, topic,
+		&client.SenderOptions{TargetCapabilities: isTopic, SettlementMode: client.SenderSettleModeUnsettled.Ptr()}))
 	m := &client.Message{Header: &client.MessageHeader{Durable: true}, Data: [][]byte{body}}
 	receipts := make([]client.SendReceipt, inFlight)
 	start := time.Now()

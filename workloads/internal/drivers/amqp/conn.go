@@ -34,7 +34,12 @@ func dial(ctx context.Context, o *driver.Options, address, container string, att
 		return nil, err
 	}
 	host, _, _ := net.SplitHostPort(address) // it has been dialed
-	options := &client.ConnOptions{ContainerID: container, HostName: host, IdleTimeout: idleTimeout, SASLType: client.SASLTypeAnonymous()}
+	options := &client.ConnOptions{
+		ContainerID: container,
+		HostName:    host,
+		IdleTimeout: idleTimeout,
+		SASLType:    client.SASLTypeAnonymous(),
+	}
 	if o.User != "" {
 		options.SASLType = client.SASLTypePlain(o.User, o.Password)
 	}

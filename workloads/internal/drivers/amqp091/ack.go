@@ -8,8 +8,8 @@ import (
 // ackBatcher acknowledges the deliveries of one channel in batches, with the flag "multiple" of basic.ack.
 //
 // Such an acknowledgement covers all lower delivery tags, and handlers finish in any order. The batcher therefore acknowledges
-// only below the first delivery that is unfinished. It never names a rejected delivery, because the server closes a channel on which
-// a delivery is settled twice. It is safe for concurrent use.
+// only below the first delivery that is unfinished. It never names a rejected delivery, because the server closes a
+// channel on which a delivery is settled twice. It is safe for concurrent use.
 type ackBatcher struct {
 	ack  func(tag uint64, multiple bool) error
 	size int // a batch is sent when it has this many deliveries

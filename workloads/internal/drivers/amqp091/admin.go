@@ -118,7 +118,9 @@ func (s *session) declareBound(queue string, args amqp.Table, exchange, tags str
 	return err
 }
 
-func (a *admin) CreateTopics(ctx context.Context, topics []string, _ int, accepts driver.MessageType) (created []string, err error) {
+func (a *admin) CreateTopics(
+	ctx context.Context, topics []string, _ int, accepts driver.MessageType,
+) (created []string, err error) {
 	err = a.do(ctx, func(s *session) error {
 		for _, topic := range topics {
 			hasExchange, exchangeErr := s.exists(topic, true)
@@ -196,7 +198,8 @@ func (a *admin) createStreamGroup(s *session, g *driver.GroupConfig, topic strin
 	offsets := offsetsName(g.Name, topic)
 	lock := lockName(g.Name, topic)
 	_, offsetsErr := s.QueueDeclare(offsets, true, false, false, false, a.queueArguments(0))
-	_, lockErr := s.QueueDeclare(lock, true, false, false, false, amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum, "x-delivery-limit": -1})
+	_, lockErr := s.QueueDeclare(lock, true, false, false, false,
+		amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum, "x-delivery-limit": -1})
 	return cmp.Or(offsetsErr, lockErr, s.appendEntry(offsets, typeCommit, 0), s.appendEntry(lock, "", 0))
 }
 

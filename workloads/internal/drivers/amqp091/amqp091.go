@@ -11,8 +11,10 @@
 //
 // SQL filters are applied in the client: RabbitMQ has them only for streams that are read over AMQP 1.0.
 //
-// Two more client options save work on the server. With exchange=fanout, a topic is a fanout exchange, and tags are filtered in the
-// client. With ackInterval, the members of a queue acknowledge in batches: after that time, or when half of the prefetch is used up.
+// Two more client options save work on the server. With exchange=fanout, a topic is a fanout exchange, and tags are
+// filtered in the
+// client. With ackInterval, the members of a queue acknowledge in batches: after that time, or when half of the
+// prefetch is used up.
 package amqp091
 
 import (
@@ -56,7 +58,11 @@ type client struct {
 const maxAckInterval = time.Minute
 
 func newClient(o driver.Options) (_ client, err error) {
-	c := client{Options: o, queueType: cmp.Or(o.Client["queueType"], amqp.QueueTypeClassic), exchange: cmp.Or(o.Client["exchange"], amqp.ExchangeTopic)}
+	c := client{
+		Options:   o,
+		queueType: cmp.Or(o.Client["queueType"], amqp.QueueTypeClassic),
+		exchange:  cmp.Or(o.Client["exchange"], amqp.ExchangeTopic),
+	}
 	for key := range o.Client {
 		if !slices.Contains([]string{"queueType", "exchange", "ackInterval", "vhost"}, key) {
 			return c, i18n.Errorf("the driver %s has no client option %q, only queueType, exchange, ackInterval and vhost", Name, key)

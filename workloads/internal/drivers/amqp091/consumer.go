@@ -36,7 +36,12 @@ type member struct {
 
 // NewConsumer implements driver.Driver. A member is ready at once, because the server assigns no queues.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (_ driver.Consumer, err error) {
-	m := &member{d: d, cfg: cfg, tags: workloads.SelectedTags(cfg.Tags), prefetch: cmp.Or(cfg.PullBatch, max(defaultPrefetch, cfg.Threads))}
+	m := &member{
+		d:        d,
+		cfg:      cfg,
+		tags:     workloads.SelectedTags(cfg.Tags),
+		prefetch: cmp.Or(cfg.PullBatch, max(defaultPrefetch, cfg.Threads)),
+	}
 	if cfg.SQL != "" {
 		if m.selector, err = d.CompileSQL(cfg.SQL); err != nil {
 			return nil, err

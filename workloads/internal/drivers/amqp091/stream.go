@@ -243,7 +243,9 @@ func (a streamAdmin) Messages(ctx context.Context, topic string, f func(*driver.
 	return err
 }
 
-func (a streamAdmin) Stored(ctx context.Context, topic string, _ driver.Queue, offset int64) (at time.Time, found bool, err error) {
+func (a streamAdmin) Stored(
+	ctx context.Context, topic string, _ driver.Queue, offset int64,
+) (at time.Time, found bool, err error) {
 	_, err = a.scan(ctx, topic, offset, func(r *driver.Received) bool {
 		at, found = r.Stored, true
 		return false

@@ -3,12 +3,15 @@
 //
 // The driver keeps the client's side effects out of the measurement:
 //   - Each producer and consumer has its own client instance, so they share no socket or lock.
-//   - Retries are off, and so is compression unless the plan has it. A send that times out has an unknown result, because the client does not
-//     report a dropped connection.
-//   - Sends are synchronous on a bounded number of workers; the client's asynchronous send starts two
-//     goroutines per message without a bound. Requests wait on the same workers.
-//   - The pull batch size is explicit, and messages are consumed one by one.
-//   - The driver bounds the handlers. The client has one bound per topic, and none for orderly consumers.
+//   - Retries are off, and so is compression unless the plan has it. A send that times out has an unknown result,
+//
+// because the client does not
+//
+//	  report a dropped connection.
+//	- Sends are synchronous on a bounded number of workers; the client's asynchronous send starts two
+//	  goroutines per message without a bound. Requests wait on the same workers.
+//	- The pull batch size is explicit, and messages are consumed one by one.
+//	- The driver bounds the handlers. The client has one bound per topic, and none for orderly consumers.
 //
 // The client's log and TLS setting are global to the process.
 //

@@ -41,8 +41,10 @@ func TestOutcomes(t *testing.T) {
 		{"busy", primitive.SendResult{}, errors.New("CODE: 2, DESC: [OVERLOAD]"), driver.Result{Outcome: driver.Busy, Code: 2}},
 		{"rejected", primitive.SendResult{}, errors.New("CODE: 14, DESC: no space"), driver.Result{Outcome: driver.Rejected, Code: 14}},
 		{"timeout", primitive.SendResult{}, clienterrors.ErrRequestTimeout, driver.Result{Outcome: driver.Timeout}},
-		{"refused", primitive.SendResult{}, &net.OpError{Op: "dial", Err: errors.New("refused")}, driver.Result{Outcome: driver.Unsent}},
-		{"reset", primitive.SendResult{}, fmt.Errorf("x: %w", &net.OpError{Op: "write", Err: errors.New("reset")}), driver.Result{Outcome: driver.Broken}},
+		{"refused", primitive.SendResult{}, &net.OpError{Op: "dial", Err: errors.New("refused")},
+			driver.Result{Outcome: driver.Unsent}},
+		{"reset", primitive.SendResult{}, fmt.Errorf("x: %w", &net.OpError{Op: "write", Err: errors.New("reset")}),
+			driver.Result{Outcome: driver.Broken}},
 		{"no route", primitive.SendResult{}, errors.New("the topic=x route info not found"), driver.Result{Outcome: driver.Unsent}},
 		{"unknown status", primitive.SendResult{Status: primitive.SendUnknownError}, nil, driver.Result{Outcome: driver.Broken}},
 	} {
@@ -127,7 +129,8 @@ func TestSendsAreBoundedAndReportedOnce(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		begin := time.Now()
-		if err := p.Close(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "3 sends without a response") {
+		if err := p.Close(ctx); !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.Contains(err.Error(), "3 sends without a response") {
 			t.Errorf("close: %v", err)
 		}
 		if took := time.Since(begin); took != time.Second {
@@ -143,7 +146,9 @@ func TestSendsAreBoundedAndReportedOnce(t *testing.T) {
 
 func TestAddresses(t *testing.T) {
 	t.Parallel()
-	for addr, want := range map[string]string{"127.0.0.1:9876": "127.0.0.1:9876", "localhost:1": "127.0.0.1:1", "x": "", "127.0.0.1:http": "", "127.0.0.1:70000": ""} {
+	for addr, want := range map[string]string{
+		"127.0.0.1:9876": "127.0.0.1:9876", "localhost:1": "127.0.0.1:1", "x": "", "127.0.0.1:http": "", "127.0.0.1:70000": "",
+	} {
 		d, err := New(driver.Options{Addresses: []string{addr}})
 		if (err == nil) != (want != "") {
 			t.Errorf("%s: error %v", addr, err)
@@ -159,13 +164,15 @@ func TestAddresses(t *testing.T) {
 
 func TestLogGoesToSlog(t *testing.T) {
 	var text strings.Builder
-	if _, err := New(driver.Options{Addresses: []string{"127.0.0.1:1"}, Log: slog.New(slog.NewTextHandler(&text, &slog.HandlerOptions{Level: slog.LevelDebug}))}); err != nil {
+	if _, err := New(driver.Options{Addresses: []string{"127.0.0.1:1"},
+		Log: slog.New(slog.NewTextHandler(&text, &slog.HandlerOptions{Level: slog.LevelDebug}))}); err != nil {
 		t.Fatal(err)
 	}
 	rlog.Warning("pull failed", map[string]any{"queue": 3})
 	setLog(slog.New(slog.NewTextHandler(io.Discard, nil)))
 	rlog.Warning("not seen", nil)
-	if got := text.String(); !strings.Contains(got, `level=DEBUG msg="client-go: pull failed" clientLevel=warning queue=3`) || strings.Contains(got, "not seen") {
+	if got := text.String(); !strings.Contains(got, `level=DEBUG msg="client-go: pull failed" clientLevel=warning queue=3`) ||
+		strings.Contains(got, "not seen") {
 		t.Errorf("log: %s", got)
 	}
 }

@@ -36,7 +36,9 @@ func TestReceived(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			m := &primitive.MessageExt{Message: primitive.Message{Topic: c.topic, Queue: c.queue}, ReconsumeTimes: c.times, QueueOffset: 7, StoreTimestamp: 5}
+			m := &primitive.MessageExt{
+				Message: primitive.Message{Topic: c.topic, Queue: c.queue}, ReconsumeTimes: c.times, QueueOffset: 7, StoreTimestamp: 5,
+			}
 			m.WithTag("tag").WithKeys([]string{"key"})
 			if c.queue == again {
 				m.WithProperty(primitive.PropertyRetryTopic, "t")

@@ -19,12 +19,14 @@ const (
 )
 
 var (
-	errPullSQL          = i18n.Errorf("client-go's pull consumer sends an SQL expression as a tag and gets nothing; use push, or the driver wire")
+	errPullSQL = i18n.Errorf(
+		"client-go's pull consumer sends an SQL expression as a tag and gets nothing; use push, or the driver wire")
 	errOrderlyBroadcast = i18n.Errorf("client-go's orderly consumers lock their queues even when broadcasting, " +
 		"so that only one member gets any; use push, or the driver wire")
 )
 
-// checkLimits returns an error if a plan has more topics or queues than the client can handle, or features that it cannot combine.
+// checkLimits returns an error if a plan has more topics or queues than the client can handle, or features that it
+// cannot combine.
 func checkLimits(plan *workloads.Plan) error {
 	queues, routes := 0, 0
 	for i := range plan.Producers {

@@ -29,7 +29,8 @@ func TestLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = driver.CheckPlan(plan, Capabilities)
-		if (err == nil) != (c.want == "") || (err != nil && !(strings.Contains(err.Error(), c.want) && strings.Contains(err.Error(), "--driver wire"))) {
+		if (err == nil) != (c.want == "") ||
+			(err != nil && !(strings.Contains(err.Error(), c.want) && strings.Contains(err.Error(), "--driver wire"))) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

@@ -72,7 +72,8 @@ func TestSelectorSpreads(t *testing.T) {
 	if d := cmp.Diff(map[int]int{0: 2, 1: 2, 2: 2, 3: 2}, seen); d != "" {
 		t.Errorf("sends to each queue (-want +got):\n%s", d)
 	}
-	if q := newSelector(&driver.ProducerConfig{Stagger: 0.5}).Select(outgoingOf(&driver.Message{Topic: "t", Queue: -1}).messages[0], fourQueues, ""); q.QueueId != 3 {
+	if q := newSelector(&driver.ProducerConfig{Stagger: 0.5}).Select(outgoingOf(&driver.Message{Topic: "t", Queue: -1}).messages[0],
+		fourQueues, ""); q.QueueId != 3 {
 		t.Errorf("a staggered producer begins with queue %d, want 3", q.QueueId)
 	}
 }
@@ -120,17 +121,18 @@ func TestRequests(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				body := []byte("body")
-				r := &requestSender{timeout: 3 * time.Second, request: func(_ context.Context, _ time.Duration, done replyCallback, m *primitive.Message) error {
-					body[0] = 'B' // the engine uses it again
-					if string(m.Body) != "body" {
-						t.Errorf("the client sends %q", m.Body)
-					}
-					if c.ask == nil {
-						time.AfterFunc(time.Second, cancel)
-						return nil
-					}
-					return c.ask(done)
-				}}
+				r := &requestSender{timeout: 3 * time.Second,
+					request: func(_ context.Context, _ time.Duration, done replyCallback, m *primitive.Message) error {
+						body[0] = 'B' // the engine uses it again
+						if string(m.Body) != "body" {
+							t.Errorf("the client sends %q", m.Body)
+						}
+						if c.ask == nil {
+							time.AfterFunc(time.Second, cancel)
+							return nil
+						}
+						return c.ask(done)
+					}}
 				begin := time.Now()
 				got := r.send(ctx, &driver.Message{Request: true, Body: body, Queue: -1})
 				c.want.Offset = -1
@@ -151,7 +153,9 @@ type fakeHalfClient struct {
 	check  string
 }
 
-func (h *fakeHalfClient) SendMessageInTransaction(_ context.Context, m *primitive.Message) (*primitive.TransactionSendResult, error) {
+func (h *fakeHalfClient) SendMessageInTransaction(
+	_ context.Context, m *primitive.Message,
+) (*primitive.TransactionSendResult, error) {
 	h.check = m.GetProperty(driver.CheckProperty)
 	res, err := h.answer(m)
 	if err != nil {
@@ -178,7 +182,8 @@ func TestTransactions(t *testing.T) {
 		state  primitive.LocalTransactionState
 		check  string
 	}{
-		{"commit", driver.Message{Transaction: driver.TxCommit}, stored(primitive.SendOK), driver.Acked, primitive.CommitMessageState, ""},
+		{"commit", driver.Message{Transaction: driver.TxCommit}, stored(primitive.SendOK), driver.Acked,
+			primitive.CommitMessageState, ""},
 		{"rollback", driver.Message{Transaction: driver.TxRollback, Check: driver.TxCommit}, stored(primitive.SendOK),
 			driver.Acked, primitive.RollbackMessageState, "commit"},
 		{"unknown", driver.Message{Transaction: driver.TxUnknown, Check: driver.TxRollback}, stored(primitive.SendOK),
@@ -199,7 +204,8 @@ func TestTransactions(t *testing.T) {
 			h := &fakeHalfClient{answer: c.answer, l: &listener{}}
 			got := (&transactionSender{h.l, h}).send(t.Context(), &c.m)
 			if got.Outcome != c.want || got.Offset != -1 || h.state != c.state || h.check != c.check {
-				t.Errorf("%+v; told the broker %d, answers its check with %q; want %s, %d, %q", got, h.state, h.check, c.want, c.state, c.check)
+				t.Errorf("%+v; told the broker %d, answers its check with %q; want %s, %d, %q", got, h.state, h.check, c.want,
+					c.state, c.check)
 			}
 			h.l.pending.Range(func(any, any) bool {
 				t.Error("the message is still held")

@@ -23,5 +23,7 @@ func (d *Driver) traceOptions(topic string) []client.Option {
 		return nil
 	}
 	traceResolver.addresses.Store(&d.nameServers)
-	return []client.Option{client.WithTrace(&primitive.TraceConfig{TraceTopic: topic, Resolver: &traceResolver, Credentials: d.credentials})}
+	return []client.Option{
+		client.WithTrace(&primitive.TraceConfig{TraceTopic: topic, Resolver: &traceResolver, Credentials: d.credentials}),
+	}
 }

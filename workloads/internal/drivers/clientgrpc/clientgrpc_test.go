@@ -159,7 +159,9 @@ func TestEachAttemptIsReported(t *testing.T) {
 		return true
 	})
 	var repeated []driver.Outcome
-	_, send := r.producer(driver.ProducerConfig{Resend: func(_ *driver.Message, r driver.Result) { repeated = append(repeated, r.Outcome) }})
+	_, send := r.producer(driver.ProducerConfig{Resend: func(_ *driver.Message, r driver.Result) {
+		repeated = append(repeated, r.Outcome)
+	}})
 	const busy, failure = protocol.RespSystemBusy, protocol.RespSystemError
 	for _, c := range []struct {
 		responses []protocol.ResponseCode

@@ -91,7 +91,8 @@ func (c *connection) unary(
 }
 
 func (c *connection) stream(
-	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption,
+	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, streamer grpc.Streamer,
+	opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
 	open := func(ctx context.Context) (grpc.ClientStream, error) {
 		return streamer(ctx, desc, conn, method, opts...)

@@ -51,7 +51,8 @@ func consume(t *testing.T, d *Driver, cfg driver.ConsumerConfig) (await func(del
 		mu.Lock()
 		defer mu.Unlock()
 		got = append(got, fmt.Sprintf("%s/%d", r.Body, r.Attempt))
-		if r.Topic != cfg.Topic || r.Broker != "broker-a" || r.Offset < 0 || r.Stored.Unix() <= 0 || r.Retry != (r.Attempt > 0 && cfg.Mode != driver.Orderly) {
+		if r.Topic != cfg.Topic || r.Broker != "broker-a" || r.Offset < 0 || r.Stored.Unix() <= 0 ||
+			r.Retry != (r.Attempt > 0 && cfg.Mode != driver.Orderly) {
 			t.Errorf("%+v", r)
 		}
 		if strings.HasPrefix(string(r.Body), "bad") {
@@ -101,7 +102,8 @@ func TestOrderedGroupRetriesInPlace(t *testing.T) {
 		sendUntilAcked(t, send, driver.Message{Key: "k", Body: []byte(body)})
 	}
 	await := consume(t, d, driver.ConsumerConfig{Group: "ordered", Topic: "FIFO", Mode: driver.Orderly})
-	if got := await("last/0"); slices.Index(got, "first/0") > slices.Index(got, "bad/0") || !slices.Contains(got[:slices.Index(got, "last/0")], "bad/1") {
+	if got := await("last/0"); slices.Index(got, "first/0") > slices.Index(got, "bad/0") ||
+		!slices.Contains(got[:slices.Index(got, "last/0")], "bad/1") {
 		t.Errorf("deliveries: %q", got)
 	}
 	sendUntilAcked(t, send, driver.Message{Key: "k", Body: []byte("next")})

@@ -101,7 +101,8 @@ func (p *peer) end(id uint32, code string) {
 
 func TestConnKeepsToLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPeer(t, http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: 1}, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 100})
+		p := newPeer(t, http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: 1},
+			http2.Setting{ID: http2.SettingInitialWindowSize, Val: 100})
 		p.call("a", 70_000)
 		p.call("b", 10)
 		p.expect("HEADERS 1", "DATA 1 100")
@@ -135,7 +136,9 @@ func TestConnReadsAnyFraming(t *testing.T) {
 			p.WriteData(1, false, make([]byte, maxFrameSize))
 		}
 		p.expect("WINDOW_UPDATE 0")
-		for _, garbage := range []string{"HTTP/1.1 400 Bad Request", "\x00\x00\x01\x00\x08\x00\x00\x00\x01\x09", "\x00\x00\x00\x07\x00\x00\x00\x00\x00"} {
+		for _, garbage := range []string{
+			"HTTP/1.1 400 Bad Request", "\x00\x00\x01\x00\x08\x00\x00\x00\x01\x09", "\x00\x00\x00\x07\x00\x00\x00\x00\x00",
+		} {
 			p.in.WriteString(garbage)
 			if !errors.Is(p.deliver(), errProtocol) {
 				t.Errorf("%q was accepted", garbage)
@@ -201,18 +204,21 @@ func TestConnTimeouts(t *testing.T) {
 func TestSendDoesNotAllocate(t *testing.T) {
 	proxies, _ := grpcapi.New(driver.Options{Addresses: []string{"unused"}})
 	acked := 0
-	p := &producer{client: client{Client: proxies.Producer("t")}, cfg: driver.ProducerConfig{Done: func(_ *driver.Message, r driver.Result) {
-		if r.Outcome == driver.Acked {
-			acked++
-		}
-	}}}
+	p := &producer{client: client{Client: proxies.Producer("t")},
+		cfg: driver.ProducerConfig{Done: func(_ *driver.Message, r driver.Result) {
+			if r.Outcome == driver.Acked {
+				acked++
+			}
+		}}}
 	server := newPeer(t)
 	l := new(link)
 	server.c.timeout = time.Hour
 	l.conn.Store(server.c)
 	l.headers.Store(&callHeaders{send: testHeaders})
 	p.table.Store(&linkTable{all: []*link{l}, queues: [][]*link{{l}}})
-	m := &driver.Message{Body: make([]byte, 100), Key: "k", Tag: "t", Properties: []driver.Property{{Name: "a", Value: "b"}}, Queue: -1}
+	m := &driver.Message{
+		Body: make([]byte, 100), Key: "k", Tag: "t", Properties: []driver.Property{{Name: "a", Value: "b"}}, Queue: -1,
+	}
 	r, block := bufio.NewReader(&server.in), append([]byte{0x40, 11}, "grpc-status\x010"...) // enters the table
 	allocs := testing.AllocsPerRun(100, func() {
 		p.Send(m)

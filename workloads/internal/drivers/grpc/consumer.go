@@ -73,7 +73,12 @@ type job struct {
 // setting of the group, as with the official clients.
 func (d *Driver) NewConsumer(ctx context.Context, cfg driver.ConsumerConfig) (driver.Consumer, error) {
 	c := &consumer{cfg: cfg, work: make(chan job), ready: make(chan struct{}), pollers: map[pollerKey]*poller{}}
-	c.client = client{Client: d.Consumer(&cfg), d: d, onRoutes: c.setRoutes, onCommand: func(*grpcapi.Session, *v2.TelemetryCommand) {}}
+	c.client = client{
+		Client:    d.Consumer(&cfg),
+		d:         d,
+		onRoutes:  c.setRoutes,
+		onCommand: func(*grpcapi.Session, *v2.TelemetryCommand) {},
+	}
 	c.setReady = sync.OnceFunc(func() { close(c.ready) })
 	c.drainOnce = sync.OnceFunc(c.drain)
 	c.open, c.stop = context.WithCancel(context.Background())
@@ -156,7 +161,8 @@ func (p *poller) receive() {
 		if !accepted {
 			waiting = time.AfterFunc(readyAfter, c.setReady)
 		}
-		messages, err := q.session.Receive(c.polling, q.MessageQueue, min(cmp.Or(c.cfg.PullBatch, maxReceiveBatch), maxReceiveBatch), attemptID)
+		messages, err := q.session.Receive(c.polling, q.MessageQueue,
+			min(cmp.Or(c.cfg.PullBatch, maxReceiveBatch), maxReceiveBatch), attemptID)
 		if waiting != nil {
 			waiting.Stop()
 		}

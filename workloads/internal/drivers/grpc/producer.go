@@ -212,13 +212,14 @@ func (c *call) complete(response []byte, err error) {
 		c.finish(err)
 		return
 	}
-	c.request, err = proto.MarshalOptions{}.MarshalAppend(append(c.request[:0], make([]byte, messagePrefix)...), &v2.EndTransactionRequest{
-		Topic:         c.p.Topics[c.m.TopicIndex],
-		MessageId:     r.Entries[0].MessageId,
-		TransactionId: r.Entries[0].TransactionId,
-		Resolution:    decision,
-		Source:        v2.TransactionSource_SOURCE_CLIENT,
-	})
+	c.request, err = proto.MarshalOptions{}.MarshalAppend(append(c.request[:0], make([]byte, messagePrefix)...),
+		&v2.EndTransactionRequest{
+			Topic:         c.p.Topics[c.m.TopicIndex],
+			MessageId:     r.Entries[0].MessageId,
+			TransactionId: r.Entries[0].TransactionId,
+			Resolution:    decision,
+			Source:        v2.TransactionSource_SOURCE_CLIENT,
+		})
 	c.ending = true
 	if err != nil {
 		c.finish(err)

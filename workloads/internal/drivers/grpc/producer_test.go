@@ -58,7 +58,9 @@ func (f *fakeProxy) QueryRoute(_ context.Context, r *v2.QueryRouteRequest) (*v2.
 	if e := f.advertise.Load(); e != nil {
 		r.Endpoints = e
 	}
-	q := &v2.MessageQueue{Topic: r.Topic, Permission: v2.Permission_READ_WRITE, Broker: &v2.Broker{Name: "a", Endpoints: r.Endpoints}}
+	q := &v2.MessageQueue{
+		Topic: r.Topic, Permission: v2.Permission_READ_WRITE, Broker: &v2.Broker{Name: "a", Endpoints: r.Endpoints},
+	}
 	return &v2.QueryRouteResponse{Status: statusOK, MessageQueues: []*v2.MessageQueue{q}}, nil
 }
 
@@ -138,7 +140,8 @@ func TestEncoding(t *testing.T) {
 		user map[string]string
 		want *v2.SystemProperties
 	}{
-		{driver.Message{Queue: -1, Tag: "t", Key: long, Properties: []driver.Property{{Name: "a", Value: long}}}, map[string]string{"a": long},
+		{driver.Message{Queue: -1, Tag: "t", Key: long, Properties: []driver.Property{{Name: "a", Value: long}}},
+			map[string]string{"a": long},
 			&v2.SystemProperties{MessageType: v2.MessageType_NORMAL, Tag: proto.String("t"), Keys: []string{long}}},
 		{driver.Message{Queue: 7, Key: "k"}, nil,
 			&v2.SystemProperties{MessageType: v2.MessageType_FIFO, Keys: []string{"k"}, MessageGroup: proto.String("k")}},
@@ -146,7 +149,8 @@ func TestEncoding(t *testing.T) {
 			&v2.SystemProperties{MessageType: v2.MessageType_DELAY, DeliveryTimestamp: timestamppb.New(now.Add(time.Hour))}},
 		{driver.Message{Queue: -1, DeliverAt: now.Add(time.Minute)}, nil,
 			&v2.SystemProperties{MessageType: v2.MessageType_DELAY, DeliveryTimestamp: timestamppb.New(now.Add(time.Minute))}},
-		{driver.Message{Queue: -1, Transaction: driver.TxUnknown, Check: driver.TxRollback}, map[string]string{driver.CheckProperty: "rollback"},
+		{driver.Message{Queue: -1, Transaction: driver.TxUnknown, Check: driver.TxRollback},
+			map[string]string{driver.CheckProperty: "rollback"},
 			&v2.SystemProperties{MessageType: v2.MessageType_TRANSACTION}},
 		{driver.Message{Queue: -1, Batch: []driver.Item{{Tag: "b", Body: body}, {Tag: "b", Body: body}}}, nil,
 			&v2.SystemProperties{MessageType: v2.MessageType_NORMAL, Tag: proto.String("b")}},
@@ -219,7 +223,8 @@ func TestUnresolvedTransactionIsUnknown(t *testing.T) {
 	t.Parallel()
 	f := startFake(t, nil) // it does not implement EndTransaction
 	send := newSender(t, newDriver(t, driver.Options{Addresses: []string{f.addr}}), "t")
-	if r := send(driver.Message{Queue: -1, Transaction: driver.TxCommit}); !r.Outcome.Unknown() || r.Code != int32(v2.Code_NOT_IMPLEMENTED) {
+	if r := send(driver.Message{Queue: -1, Transaction: driver.TxCommit}); !r.Outcome.Unknown() ||
+		r.Code != int32(v2.Code_NOT_IMPLEMENTED) {
 		t.Errorf("%+v", r)
 	}
 }
@@ -272,7 +277,8 @@ func TestSeveralEndpoints(t *testing.T) {
 
 	b.advertise.Store(&v2.Endpoints{Addresses: []*v2.Address{{Host: "127.0.0.1", Port: 1}}})
 	d = newDriver(t, driver.Options{Addresses: []string{b.addr}})
-	if err := d.CheckSend(t.Context(), "", "t", nil); err == nil || !strings.Contains(err.Error(), "advertises the proxy 127.0.0.1:1,") {
+	if err := d.CheckSend(t.Context(), "", "t", nil); err == nil ||
+		!strings.Contains(err.Error(), "advertises the proxy 127.0.0.1:1,") {
 		t.Errorf("an unreachable proxy in the route: %v", err)
 	}
 }

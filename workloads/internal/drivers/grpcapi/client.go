@@ -102,7 +102,8 @@ func (c *Client) Route(ctx context.Context, topic *v2.Resource) (queues []*v2.Me
 	}
 	queues = slices.DeleteFunc(queues, c.cannotUse)
 	if err == nil && len(queues) == 0 {
-		err = i18n.Errorf("its route has no queue that this client may use: check the masters and the permission with mqadmin topicRoute")
+		err = i18n.Errorf(
+			"its route has no queue that this client may use: check the masters and the permission with mqadmin topicRoute")
 	}
 	return queues, err
 }

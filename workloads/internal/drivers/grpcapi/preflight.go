@@ -86,7 +86,9 @@ func checkBrokers(ctx context.Context, c *Client, check func(*Session, *v2.Messa
 	if err != nil {
 		return classify(err)
 	}
-	for _, q := range slices.CompactFunc(queues, func(a, b *v2.MessageQueue) bool { return a.Broker.GetName() == b.Broker.GetName() }) {
+	for _, q := range slices.CompactFunc(queues, func(a, b *v2.MessageQueue) bool {
+		return a.Broker.GetName() == b.Broker.GetName()
+	}) {
 		s, err := c.Open(ctx, c.Address(q), func(*Session, *v2.TelemetryCommand) {})
 		if err == nil {
 			err = check(s, q)

@@ -151,7 +151,8 @@ var explanations = map[v2.Code][3]string{
 		"enableTopicMessageTypeCheck (true)", "use a topic of the right type: mqadmin updateTopic -a +message.type=TYPE"},
 	v2.Code_UNAUTHORIZED: {"access control rejects the user, or the user lacks a permission", "authenticationEnabled (false)",
 		"check the access key and the secret key, and that the user has Pub and Sub on the topic and Sub on the group"},
-	v2.Code_FORBIDDEN: {"the proxy knows no queue of the topic that may be used: its brokers have no master, or it is write protected",
+	v2.Code_FORBIDDEN: {"the proxy knows no queue of the topic that may be used: its brokers have no master, or it is " +
+		"write protected",
 		"topicRouteServiceCacheRefreshSeconds (20)", "check the masters and the permission with mqadmin topicRoute"},
 	v2.Code_TOPIC_NOT_FOUND: {"the name servers have no route for the topic: it does not exist, or its brokers are down",
 		"", "create the topic with mqadmin updateTopic, or name an existing one in the workload"},

@@ -52,7 +52,9 @@ func (a *Admin) Close() error {
 func (a *Admin) Ping(ctx context.Context) error { return explain(a.client.Ping(ctx)) }
 
 // CreateTopics creates topics with the brokers' default replication factor, whose timestamps are the brokers'.
-func (a *Admin) CreateTopics(ctx context.Context, topics []string, queues int, _ driver.MessageType) (created []string, err error) {
+func (a *Admin) CreateTopics(
+	ctx context.Context, topics []string, queues int, _ driver.MessageType,
+) (created []string, err error) {
 	existing, err := a.admin.ListTopics(ctx)
 	if err != nil {
 		return nil, explain(err)
@@ -112,7 +114,9 @@ func listOffsets(ctx context.Context, list offsetLister, topics ...string) (kadm
 }
 
 // eachPosition calls f for each partition of the topics. Without a group, nothing is committed.
-func (a *Admin) eachPosition(ctx context.Context, group string, topics []string, f func(partition int32, p driver.Position)) (err error) {
+func (a *Admin) eachPosition(
+	ctx context.Context, group string, topics []string, f func(partition int32, p driver.Position),
+) (err error) {
 	var commits kadm.OffsetResponses
 	if group != "" {
 		commits, err = a.admin.FetchOffsets(ctx, group)

@@ -103,8 +103,9 @@ func newConfig(o driver.Options) (*config, error) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(o.Client)) {
 		if !c.set(key, o.Client[key]) {
-			return nil, i18n.Errorf("client: the driver %s has no option %s: %s; it has acks (all, 1), linger (up to 1m), retries (a number), "+
-				"compression (none, gzip, snappy, lz4, zstd) and sasl (PLAIN, SCRAM-SHA-256, SCRAM-SHA-512)",
+			return nil, i18n.Errorf(
+				"client: the driver %s has no option %s: %s; it has acks (all, 1), linger (up to 1m), retries (a number), "+
+					"compression (none, gzip, snappy, lz4, zstd) and sasl (PLAIN, SCRAM-SHA-256, SCRAM-SHA-512)",
 				Name, key, secret.ConcealValue(key, o.Client[key]))
 		}
 	}

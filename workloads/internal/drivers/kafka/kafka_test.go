@@ -13,7 +13,8 @@ import (
 
 func TestClientOptions(t *testing.T) {
 	for option, valid := range map[string]bool{
-		"acks=1": true, "acks=0": false, "linger=5ms": true, "linger=5": false, "linger=2m": false, "retries=3": true, "retries=-1": false,
+		"acks=1": true, "acks=0": false, "linger=5ms": true, "linger=5": false, "linger=2m": false, "retries=3": true,
+		"retries=-1":      false,
 		"compression=lz4": true, "compression=zip": false, "sasl=PLAIN": true, "sasl=GSSAPI": false, "batch=1": false,
 	} {
 		key, value, _ := strings.Cut(option, "=")

@@ -27,7 +27,9 @@ func DialSocket(ctx context.Context, address string, config *tls.Config) (net.Co
 
 // Dial connects to the first of the addresses that accepts, beginning at index first, and returns its index. After an
 // error of which driver.IsSetupError is true it tries no others. The context of dial ends when dial returns.
-func Dial[C any](ctx context.Context, addresses []string, first int, dial func(context.Context, string) (C, error)) (c C, index int, err error) {
+func Dial[C any](
+	ctx context.Context, addresses []string, first int, dial func(context.Context, string) (C, error),
+) (c C, index int, err error) {
 	timeout := dialTimeout
 	if deadline, ok := ctx.Deadline(); ok { // a caller with more time shares it out
 		timeout = max(timeout, time.Until(deadline)/time.Duration(max(1, len(addresses))))

@@ -50,7 +50,9 @@ func TestProducer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results := make(chan driver.Result, 10)
 		senders := make(chan *fakeSender, 10)
-		cfg := driver.ProducerConfig{MaxInFlight: 4, Timeout: 3 * time.Second, Done: func(_ *driver.Message, r driver.Result) { results <- r }}
+		cfg := driver.ProducerConfig{MaxInFlight: 4, Timeout: 3 * time.Second, Done: func(_ *driver.Message, r driver.Result) {
+			results <- r
+		}}
 		p, err := NewProducer(t.Context(), cfg, []string{"a", "down", "b"}, func(_ context.Context, address string) (Sender, error) {
 			if address == "down" {
 				return nil, io.EOF

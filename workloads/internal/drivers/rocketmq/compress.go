@@ -37,7 +37,8 @@ type compressor interface {
 var codecs = sync.Pool{New: func() any { return &codec{writers: map[workloads.Compression]compressor{}} }}
 
 // Compress appends the compressed body to dst, in the format of Java's producer (CompressorFactory). If that would
-// not compress it, because it is shorter than from bytes (0: workloads.CompressFrom) or algorithm is "", it returns body and false.
+// not compress it, because it is shorter than from bytes (0: workloads.CompressFrom) or algorithm is "", it returns
+// body and false.
 func Compress(dst, body []byte, algorithm workloads.Compression, from int) (_ []byte, ok bool) {
 	if algorithm == "" || len(body) < cmp.Or(from, workloads.CompressFrom) {
 		return body, false

@@ -49,7 +49,8 @@ func (n node) list(name string) (all []node) {
 		for _, field := range listKeys[name] {
 			key = append(key, fmt.Sprint(values[field]))
 		}
-		all = append(all, node{n.comparison, n.path + name + "[" + cmp.Or(strings.Join(key, ","), fmt.Sprint(i)) + "].", n.field + name + ".", values})
+		all = append(all,
+			node{n.comparison, n.path + name + "[" + cmp.Or(strings.Join(key, ","), fmt.Sprint(i)) + "].", n.field + name + ".", values})
 	}
 	return all
 }

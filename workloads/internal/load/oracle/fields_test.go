@@ -30,13 +30,16 @@ var exemptions = func() map[string]string {
 	add(ofProcess, "generator.", processUsage)
 	add(ofProcess, "generators.usage.", processUsage)
 	add("the runner derives it from the record, and test/diagnosis checks it", "", "diagnosis")
-	add("it is prose", "", "verdict.reasons verdict.reasonCodes thresholds.actualCode thresholds.advice events.result events.resultCode faults.notes faults.noteCodes "+
+	add("it is prose", "", "verdict.reasons verdict.reasonCodes thresholds.actualCode thresholds.advice events.result "+
+		"events.resultCode faults.notes faults.noteCodes "+
 		"refusals.kind refusals.meaning refusals.setting refusals.help refusals.explanation")
 	return all
 }()
 
 // neverWritten has the ends of the fields that the engine leaves empty. rejectUnchecked enforces that.
-var neverWritten = []string{".others", "operations.broker", "brokers.group", "brokers.serviceTime", "brokers.errorLatency", "brokers.priorities"}
+var neverWritten = []string{
+	".others", "operations.broker", "brokers.group", "brokers.serviceTime", "brokers.errorLatency", "brokers.priorities",
+}
 
 // checkFieldCoverage fails for each field of run.json to which no seed has applied a rule.
 func checkFieldCoverage(t *testing.T, rules map[string]bool) {

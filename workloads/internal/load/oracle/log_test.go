@@ -130,7 +130,8 @@ func (m *message) isLocated() bool { return m.ackedAt != nil && m.ackedAt.queue 
 
 // selects reports whether the group subscribes to m.
 func (c *consumerGroup) selects(m *message) bool {
-	return c.topic == m.group.topic && (c.filter == "" || (c.filter == "tags" && m.tag == "red") || (c.filter != "tags" && m.region == "cn"))
+	return c.topic == m.group.topic &&
+		(c.filter == "" || (c.filter == "tags" && m.tag == "red") || (c.filter != "tags" && m.region == "cn"))
 }
 
 func (c *consumerGroup) subscribers() []string {

@@ -48,7 +48,8 @@ func (a admin) Lag(_ context.Context, group string, _ ...string) (int64, error) 
 		return -1, nil
 	}
 	lag := len(a.subscriber(group).uncommitted())
-	if lag == 0 && !some(a.log.members, func(m *membership) bool { return m.left == never }) && now() >= a.log.stopped { // a frozen broker may store more later
+	// a frozen broker may store more later
+	if lag == 0 && !some(a.log.members, func(m *membership) bool { return m.left == never }) && now() >= a.log.stopped {
 		a.log.finalLag[group] = 0
 	}
 	return int64(lag), nil
@@ -113,7 +114,8 @@ func (a admin) Rewind(_ context.Context, group, topic string, to driver.Place, _
 		logged.offsets[q.place] = offset
 		set[q.id()] = int64(offset)
 	}
-	slices.SortStableFunc(s.pending, func(a, b *transfer) int { return strings.Compare(a.queue.topic, b.queue.topic) }) // the calls are concurrent
+	// the calls are concurrent
+	slices.SortStableFunc(s.pending, func(a, b *transfer) int { return strings.Compare(a.queue.topic, b.queue.topic) })
 	return set, nil
 }
 

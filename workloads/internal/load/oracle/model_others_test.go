@@ -19,14 +19,17 @@ func (m *model) startOthers() {
 	sent := map[int]int{}
 	storeNext := func() {
 		id := uint64(len(m.log.messages))
-		logged := &message{group: group, producer: int(id % 3), tag: []string{"red", "blue"}[id%2], bytes: 60 + int(id%7), intended: now()}
+		logged := &message{
+			group: group, producer: int(id % 3), tag: []string{"red", "blue"}[id%2], bytes: 60 + int(id%7), intended: now(),
+		}
 		logged.sequence = sent[logged.producer]
 		logged.anonymous = logged.producer < m.others.anonymous
 		sent[logged.producer]++
 		c := &content{message: logged, id: id, tag: logged.tag, body: make([]byte, logged.bytes)}
 		if !logged.anonymous { // the last two producers belong to different runs
 			payload.Stamp(c.body, payload.Identity{
-				Run: uint64(logged.producer) << 40, Producer: logged.producer, Sequence: int64(logged.sequence), Intended: epoch.Add(now()).UnixNano(),
+				Run: uint64(logged.producer) << 40, Producer: logged.producer, Sequence: int64(logged.sequence),
+				Intended: epoch.Add(now()).UnixNano(),
 			})
 		}
 		m.log.messages = append(m.log.messages, logged)

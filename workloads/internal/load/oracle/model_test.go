@@ -57,7 +57,9 @@ type content struct {
 func now() time.Duration { return time.Since(epoch) }
 
 func newModel(s *scenario) *model {
-	m := &model{scenario: s, queues: map[string][]*queue{}, busyUntil: map[string]time.Duration{}, reserved: map[time.Duration]bool{}}
+	m := &model{
+		scenario: s, queues: map[string][]*queue{}, busyUntil: map[string]time.Duration{}, reserved: map[time.Duration]bool{},
+	}
 	m.log = history{
 		fates: map[claim]string{}, skips: map[claim][]span{}, passedOver: map[string]map[place]bool{}, finalLag: map[string]int{},
 		lengths: map[place]int{}, measuring: never, stopped: never, interrupted: never, died: never,
@@ -503,8 +505,9 @@ func (p *producer) finish(s *send, r driver.Result) {
 }
 
 var outcomeNames = map[driver.Outcome]string{
-	driver.Acked: "acked", driver.FlushDiskTimeout: "FLUSH_DISK_TIMEOUT", driver.Busy: "SYSTEM_BUSY", driver.Rejected: "SERVICE_NOT_AVAILABLE",
-	driver.Timeout: "timeout", driver.Broken: "connection lost", driver.Unsent: "not sent", driver.NoReply: "no reply",
+	driver.Acked: "acked", driver.FlushDiskTimeout: "FLUSH_DISK_TIMEOUT", driver.Busy: "SYSTEM_BUSY",
+	driver.Rejected: "SERVICE_NOT_AVAILABLE",
+	driver.Timeout:  "timeout", driver.Broken: "connection lost", driver.Unsent: "not sent", driver.NoReply: "no reply",
 	driver.OneWay: "one-way",
 }
 

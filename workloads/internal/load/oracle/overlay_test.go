@@ -40,7 +40,8 @@ func plantDefects(t *testing.T) map[string]string {
 		text := strings.NewReplacer("§", d.old, "ACTIVE", fmt.Sprintf("(activeDefect == %q)", d.name)).Replace(d.new)
 		files[d.file] = strings.Replace(files[d.file], d.old, text, 1)
 		dir := path.Dir(d.file)
-		files[dir+"/activedefect.go"] = fmt.Sprintf("package %s; import \"os\"; var activeDefect = os.Getenv(%q)", path.Base(dir), defectVariable)
+		files[dir+"/activedefect.go"] = fmt.Sprintf("package %s; import \"os\"; var activeDefect = os.Getenv(%q)",
+			path.Base(dir), defectVariable)
 	}
 	return files
 }
@@ -73,7 +74,8 @@ func buildWithDefects(t *testing.T) string {
 		t.Fatal(err)
 	}
 	program := filepath.Join(dir, "oracle.test")
-	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-overlay", write("overlay.json", string(overlay)), "-o", program)
+	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-overlay",
+		write("overlay.json", string(overlay)), "-o", program)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -87,7 +89,8 @@ func TestDefectsAreFound(t *testing.T) {
 	program := buildWithDefects(t)
 	difference := regexp.MustCompile(`seed (\d+): (.*)`)
 	run := func(defect, from string, seeds uint64) ([]byte, error) {
-		cmd := exec.CommandContext(t.Context(), program, "-test.run=^TestSeeds$", "-test.failfast", "-test.cpu=1", "-from", from, "-seeds", fmt.Sprint(seeds))
+		cmd := exec.CommandContext(t.Context(), program, "-test.run=^TestSeeds$", "-test.failfast", "-test.cpu=1", "-from",
+			from, "-seeds", fmt.Sprint(seeds))
 		cmd.Env = append(os.Environ(), defectVariable+"="+defect)
 		return cmd.CombinedOutput()
 	}

@@ -43,7 +43,9 @@ type bounds struct{ low, high gauge }
 // the very time of a sample may be in that sample or in the next.
 func (r *reference) backlog(c *consumerGroup) bounds {
 	waits := func(shift, widen time.Duration) (all []span) {
-		for _, s := range where(r.operation("receive", c.name, ""), func(s *sample) bool { return s.isPlanned && r.isAcked(s.message) }) {
+		for _, s := range where(r.operation("receive", c.name, ""), func(s *sample) bool {
+			return s.isPlanned && r.isAcked(s.message)
+		}) {
 			from := max(s.done, s.due+shift)
 			if s.undecided {
 				from += checkDelay + shift

@@ -85,7 +85,8 @@ func (r *reference) checkKeyOrder(n node, c *consumerGroup, firsts []receipt) {
 
 // checkFetchOrder checks the skipped offsets and backward steps of a group, given its deliveries without the retries.
 func (r *reference) checkFetchOrder(n node, c *consumerGroup, own []receipt) {
-	n.equalIfChecked("backwardSteps", r.target.reportsFetches && c.mode != "pop" && own != nil, count(own, func(d receipt) bool { return d.backward }))
+	n.equalIfChecked("backwardSteps", r.target.reportsFetches && c.mode != "pop" && own != nil,
+		count(own, func(d receipt) bool { return d.backward }))
 	truncated := 0          // skipped offsets that their queue no longer has, which need not count
 	reported, holes := 0, 0 // gaps that members reported, and other offsets that are missing between two deliveries
 	for _, subscriber := range c.subscribers() {

@@ -28,7 +28,8 @@ func (r *reference) checkConsumerOnly() {
 			r.checkConsumed(n.element("operations", "receive", c.name), i, where(firsts, func(d receipt) bool { return d.consumers == c }))
 		}
 		for _, broker := range r.target.brokers {
-			r.checkConsumed(n.element("brokers", "receive", broker), i, where(firsts, func(d receipt) bool { return d.place.broker == broker }))
+			r.checkConsumed(n.element("brokers", "receive", broker), i,
+				where(firsts, func(d receipt) bool { return d.place.broker == broker }))
 		}
 		r.checkStoredBacklog(n, r.actual(i))
 	}
@@ -51,7 +52,8 @@ func (r *reference) checkConsumerOnly() {
 	r.checkServing()
 	r.checkVerdict()
 
-	if last := r.phases[len(r.phases)-1]; last.name == "drain" && r.target.admin != "none" && r.stop < r.planned[len(r.planned)-1].to {
+	if last := r.phases[len(r.phases)-1]; last.name == "drain" && r.target.admin != "none" &&
+		r.stop < r.planned[len(r.planned)-1].to {
 		hasUnread := func(c *consumerGroup) bool { return r.unread(c).low.at(r.stop-1) > 0 }
 		r.run.require("finished", !some(r.consumers, hasUnread), "a drain that lasts while there is a backlog")
 	}
@@ -129,10 +131,12 @@ func (r *reference) checkConsumerOnlyLedger(firsts []receipt) {
 	checked := where(n.list("groups"), func(g node) bool { return g.values["gaps"] != nil })
 	n.equalIfChecked("gaps", checked != nil, sum(checked, func(g node) int { return g.count("gaps") }))
 	listed, _ := n.values["notChecked"].([]any)
-	n.require("notChecked", slices.Contains(listed, "lost") && slices.Contains(listed, "acked") && !slices.Contains(listed, "received"), "lost and acked")
+	n.require("notChecked",
+		slices.Contains(listed, "lost") && slices.Contains(listed, "acked") && !slices.Contains(listed, "received"), "lost and acked")
 	for _, v := range n.list("violations") {
 		v.requireExample(some(r.receipts, func(d receipt) bool {
-			return v.locates(d.place) && (d.anonymous || v.names(d.message)) && ((v.text("kind") == "corrupt" && d.corrupt) || !r.isFirst(d))
+			return v.locates(d.place) && (d.anonymous || v.names(d.message)) &&
+				((v.text("kind") == "corrupt" && d.corrupt) || !r.isFirst(d))
 		}), "kind", "group")
 	}
 }
@@ -153,7 +157,9 @@ func (r *reference) checkGaps(n node, c *consumerGroup, own []receipt) {
 				known := cmp.Or(ranges[d.place.at(0)], [2]int{d.sequence + 1, d.sequence + 1})
 				ranges[d.place.at(0)] = [2]int{min(known[0], d.sequence+1), max(known[1], d.sequence+1)}
 			}
-			low += oneIf(len(ranges) > 0 && !some(slices.Collect(maps.Values(ranges)), func(seen [2]int) bool { return m.sequence < seen[0] || seen[1] <= m.sequence }))
+			low += oneIf(len(ranges) > 0 && !some(slices.Collect(maps.Values(ranges)), func(seen [2]int) bool {
+				return m.sequence < seen[0] || seen[1] <= m.sequence
+			}))
 		}
 	}
 	n.require("gaps", n.values["gaps"] != nil, "a count")

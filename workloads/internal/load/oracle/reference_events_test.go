@@ -8,9 +8,12 @@ import (
 )
 
 func (r *reference) checkEvents() {
-	for _, n := range where(r.run.list("events"), func(n node) bool { return n.count("atMillis") >= r.millis(r.stop) && len(r.faults) == 0 }) {
+	for _, n := range where(r.run.list("events"), func(n node) bool {
+		return n.count("atMillis") >= r.millis(r.stop) && len(r.faults) == 0
+	}) {
 		if n.text("what") == "kill" || n.text("what") == "freeze" { // the run ended while it prepared the fault
-			r.run.element("events", n.text("what"), "", n.text("target"), n.count("atMillis")).require("target", n.flag("failed") && r.cutShort, "no event")
+			r.run.element("events", n.text("what"), "", n.text("target"), n.count("atMillis")).require("target",
+				n.flag("failed") && r.cutShort, "no event")
 			n.equal("failed", true)
 		}
 	}
@@ -31,7 +34,8 @@ func (r *reference) checkEvents() {
 			for _, m := range where(r.members, func(m *membership) bool { return m.group == e.group }) {
 				ends = append(ends, m.joined, m.left, m.left+e.length)
 			}
-			n.require("tookMillis", r.cutShort || some(ends, func(end time.Duration) bool { return int((end-e.at)/ms) == n.count("tookMillis") }),
+			n.require("tookMillis",
+				r.cutShort || some(ends, func(end time.Duration) bool { return int((end-e.at)/ms) == n.count("tookMillis") }),
 				"the time until a member joined or left")
 		}
 	}
@@ -53,7 +57,9 @@ func (r *reference) collectSkips() {
 					return !r.skipped[c] && r.phaseOf(c.message) == i && (c.due > 0) == (op == "delivery")
 				})
 				candidates := where(rest, func(c claim) bool {
-					return !c.isLocated() && !r.isProvenGone(c.message) && some(r.rewinds, func(w *rewind) bool { return w.group == g.name && c.intended < w.at })
+					return !c.isLocated() && !r.isProvenGone(c.message) && some(r.rewinds, func(w *rewind) bool {
+						return w.group == g.name && c.intended < w.at
+					})
 				})
 				n := r.run.element("phases", p.name).element("operations", op, strings.Repeat(g.name, oneIf(len(r.consumers) > 1)))
 				for _, c := range candidates[:min(len(candidates), max(0, len(rest)-n.child("latency").count("failed")))] {
@@ -75,7 +81,9 @@ func (r *reference) replays(w *rewind) (expected int, replayed []receipt) {
 		until = later[0].at
 	}
 	owed := map[place]bool{}
-	for _, d := range where(r.receipts, func(d receipt) bool { return d.subscriber == w.group && d.message != nil && d.attempt == 0 }) {
+	for _, d := range where(r.receipts, func(d receipt) bool {
+		return d.subscriber == w.group && d.message != nil && d.attempt == 0
+	}) {
 		if d.at < w.at && d.offset >= w.offsets[d.place.at(0)] {
 			owed[d.place] = true
 		} else if owed[d.place] && d.at < until {

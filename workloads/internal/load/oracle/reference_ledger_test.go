@@ -50,7 +50,8 @@ func (r *reference) checkLedger() {
 		r.checkKeyOrder(g, c, where(own, r.isFirst))
 		r.checkFetchOrder(g, c, where(own, func(d receipt) bool { return d.attempt == 0 }))
 	}
-	for name := range strings.FieldsSeq("received left leftAsPlanned dead duplicated retried replayed redelivered copies notReplayed notReached outOfOrder") {
+	for name := range strings.FieldsSeq(
+		"received left leftAsPlanned dead duplicated retried replayed redelivered copies notReplayed notReached outOfOrder") {
 		n.equal(name, sum(n.list("groups"), func(g node) int { return g.count(name) }))
 	}
 	n.equal("lost", n.count("lostUnsubscribed")+sum(n.list("groups"), func(g node) int { return g.count("lost") }))
@@ -60,7 +61,9 @@ func (r *reference) checkLedger() {
 	}
 	r.checkOffsets(n)
 	r.checkViolations(n)
-	for _, name := range []string{"sent", "received", "lost", "corrupt", "duplicated", "early", "visible", "offsetConflicts", "disappeared"} {
+	for _, name := range []string{
+		"sent", "received", "lost", "corrupt", "duplicated", "early", "visible", "offsetConflicts", "disappeared",
+	} {
 		listed, _ := n.values["notChecked"].([]any)
 		n.require("notChecked", slices.Contains(listed, any(name)) != r.isMeasured(n, name), "the opposite for "+name)
 	}
@@ -110,7 +113,8 @@ func (r *reference) isMeasured(n node, name string) bool {
 	switch {
 	case n.values[name] == nil:
 		return false
-	case n.count(name) > 0 || slices.Contains([]string{"sent", "failed", "unknown"}, name) || slices.Contains(consistencyChecks, name):
+	case n.count(name) > 0 || slices.Contains([]string{"sent", "failed", "unknown"}, name) ||
+		slices.Contains(consistencyChecks, name):
 		return true
 	case name == "lost":
 		return unaccounted(n) == 0 && !r.hasOpaqueGroup(n) && n.count("acked")+n.count("expected") > 0 && !r.isBlind()
@@ -183,7 +187,9 @@ func (r *reference) checkLosses(n node, c *consumerGroup, firsts []receipt) {
 
 // wasDisturbed reports whether members or brokers came or went before a time, so that offsets may not have been committed.
 func (r *reference) wasDisturbed(c *consumerGroup, before time.Duration) bool {
-	return some(r.events(), func(e event) bool { return e.at <= before && e.what != "pause" && (e.group == c.name || e.group == "") }) ||
+	return some(r.events(), func(e event) bool {
+		return e.at <= before && e.what != "pause" && (e.group == c.name || e.group == "")
+	}) ||
 		some(r.outages, func(s *silence) bool { return r.start+s.start < before }) ||
 		some(r.routes, func(poll route) bool {
 			return poll.at <= before+reportInterval && !maps.Equal(poll.masters, r.routes[0].masters)
@@ -213,10 +219,14 @@ func (r *reference) causes(d receipt) []string {
 	wasInProgress := some(rewinds, func(w *rewind) bool {
 		return some(earlier, func(o receipt) bool { return o.handed-ms < w.at && w.at < o.at })
 	})
-	also("retried", count(all, func(o receipt) bool { return o.failed }) > count(all, func(o receipt) bool { return o.cause == "retried" }))
+	also("retried",
+		count(all, func(o receipt) bool { return o.failed }) > count(all, func(o receipt) bool { return o.cause == "retried" }))
 	also("replayed", sameOffset && d.cause != "retried" && rewinds != nil)
-	also("redelivered", wasInProgress || (((sameOffset && d.cause == "duplicated") || (d.attempt > 0 && d.cause == "")) && r.wasDisturbed(d.consumers, d.at)))
-	if !sameOffset && some(r.receipts, func(o receipt) bool { return o.at <= d.at && o.place == d.place && o.message != d.message }) {
+	also("redelivered", wasInProgress ||
+		(((sameOffset && d.cause == "duplicated") || (d.attempt > 0 && d.cause == "")) && r.wasDisturbed(d.consumers, d.at)))
+	if !sameOffset && some(r.receipts, func(o receipt) bool {
+		return o.at <= d.at && o.place == d.place && o.message != d.message
+	}) {
 		causes = append(causes, "redelivered", "duplicated") // a failover has given the offset to two messages
 	}
 	return causes

@@ -121,7 +121,8 @@ func (r *reference) silences(broker string, sends []observation) (all []*silence
 		if !s.open {
 			s.end = b
 		}
-		if !s.isFirst || b != never || (len(ticks(s.waits, isAny)) >= 5 && some(own, func(o observation) bool { return o.broker == broker })) {
+		if !s.isFirst || b != never ||
+			(len(ticks(s.waits, isAny)) >= 5 && some(own, func(o observation) bool { return o.broker == broker })) {
 			all = append(all, s)
 		}
 		a = b
@@ -153,11 +154,14 @@ func (s *silence) isProducerOutage(sends []observation, handoff bool) bool {
 	failures := ticks(s.waits, func(o observation) bool { return o.kind != "served" })
 	unreachable := ticks(s.waits, func(o observation) bool {
 		return o.kind == "unreachable" && o.at < s.b &&
-			(o.broker != "" || !some(sends, func(other observation) bool { return other.kind == "served" && s.a < other.at && other.at <= o.at }))
+			(o.broker != "" || !some(sends, func(other observation) bool {
+				return other.kind == "served" && s.a < other.at && other.at <= o.at
+			}))
 	})
 	length := s.end - s.start
 	return length > 0 && (!s.open || s.wasTriedFrom(s.a+4*s.spacing)) &&
-		(s.longestWait() >= s.limit || (len(failures) >= 5 && length >= s.limit) || (len(unreachable) >= 5 && length >= 4*s.spacing) || handoff)
+		(s.longestWait() >= s.limit || (len(failures) >= 5 && length >= s.limit) ||
+			(len(unreachable) >= 5 && length >= 4*s.spacing) || handoff)
 }
 
 // disruptions returns the periods of rule 4.
@@ -298,7 +302,8 @@ func (r *reference) checkMissing() {
 		}
 	}
 	least := count(gone, func(m *message) bool { return m.done < until })
-	r.run.require("outages", least <= r.missing && r.missing <= len(gone), fmt.Sprint("from ", least, " to ", len(gone), " missing messages"))
+	r.run.require("outages", least <= r.missing && r.missing <= len(gone),
+		fmt.Sprint("from ", least, " to ", len(gone), " missing messages"))
 }
 
 func (r *reference) checkRouteEvents() {
@@ -320,7 +325,8 @@ func (r *reference) checkRouteEvents() {
 
 // outageValue returns a metric such as outage.consumers.max. An outage whose end was not seen has no known length.
 func (r *reference) outageValue(metric string) float64 {
-	n := r.run.child("outageTotals").child(map[bool]string{false: "producers", true: "consumers"}[strings.Contains(metric, "consumers")])
+	n := r.run.child("outageTotals").child(
+		map[bool]string{false: "producers", true: "consumers"}[strings.Contains(metric, "consumers")])
 	switch statistic := metric[strings.LastIndexByte(metric, '.')+1:]; {
 	case !n.exists():
 		return math.NaN()

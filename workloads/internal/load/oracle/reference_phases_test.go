@@ -99,7 +99,9 @@ func (r *reference) collectSamples() {
 		}
 	}
 	for _, m := range slices.Concat(r.sent, r.dropped) {
-		s := sample{message: m, owner: m.group.name, via: cmp.Or(m.broker, "unattributed"), end: m.done, result: r.outcome(m), isPlanned: true}
+		s := sample{
+			message: m, owner: m.group.name, via: cmp.Or(m.broker, "unattributed"), end: m.done, result: r.outcome(m), isPlanned: true,
+		}
 		switch s.result {
 		case "acked":
 			s.result = "ok"
@@ -110,7 +112,10 @@ func (r *reference) collectSamples() {
 		add(s, "send", m.group.kind == "request", "reply")
 	}
 	for _, d := range where(r.receipts, r.isFirst) {
-		s := sample{message: d.message, owner: d.consumers.name, via: d.place.broker, end: d.at, result: "ok", isPlanned: d.consumers.filter != "opaque"}
+		s := sample{
+			message: d.message, owner: d.consumers.name, via: d.place.broker, end: d.at, result: "ok",
+			isPlanned: d.consumers.filter != "opaque",
+		}
 		add(s, "receive", d.due > 0, "delivery")
 	}
 	for _, g := range r.consumers {
@@ -229,7 +234,8 @@ func (r *reference) checkOperation(n node, op string, ofBroker bool, phase int, 
 		untilError.check(n.child("errorLatency"))
 	}
 	for priority := range 3 * oneIf(op == "receive" && !ofBroker) {
-		if with := where(own, func(s *sample) bool { return s.group.kind == "priority" && s.priority == priority && s.isOK() }); with != nil {
+		if with := where(own,
+			func(s *sample) bool { return s.group.kind == "priority" && s.priority == priority && s.isOK() }); with != nil {
 			latencies(with, fromIntended).check(n.element("priorities", priority).child("latency"))
 		}
 	}

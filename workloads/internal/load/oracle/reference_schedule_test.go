@@ -65,19 +65,22 @@ func (r *reference) checkSchedule() {
 			switch mean := a.expected(p.duration) / batch; {
 			case a.closed:
 				n.require("schedule", p.messages == 0 || len(own) <= p.messages, "no more than its messages")
-				n.require("schedule", g.kind == "ordered" || !some(own, func(m *message) bool { return m.intended != m.called }), "times of calls")
+				n.require("schedule", g.kind == "ordered" || !some(own, func(m *message) bool { return m.intended != m.called }),
+					"times of calls")
 			case p.messages > 0 && a.yaml != "":
 				n.require("schedule", r.cutShort || len(own) == p.messages, "exactly its messages")
 			case g.kind == "linger" && r.cutShort: // messages were still waiting for their batches
 			case !g.predictable:
-				n.require("schedule", r.cutShort || math.Abs(float64(len(sends))-mean) <= 6*math.Sqrt(mean)+3, fmt.Sprint("about ", mean, " sends"))
+				n.require("schedule", r.cutShort || math.Abs(float64(len(sends))-mean) <= 6*math.Sqrt(mean)+3,
+					fmt.Sprint("about ", mean, " sends"))
 			default:
 				times := a.trace
 				if len(sends) > 0 && a.curve != nil {
 					offset = math.Mod(a.expected(sends[0].intended-from)+1e-5, batch) - 1e-5
 				}
 				for ; a.curve != nil && offset < a.expected(p.duration)-1e-5; offset += batch {
-					times = append(times, time.Duration(sort.Search(int(p.duration), func(t int) bool { return a.expected(time.Duration(t)) >= offset })))
+					times = append(times,
+						time.Duration(sort.Search(int(p.duration), func(t int) bool { return a.expected(time.Duration(t)) >= offset })))
 				}
 				if n := len(sends); n == len(times)+1 && from+p.duration-sends[n-1].intended < us { // rounding decides its phase
 					times = append(times, sends[n-1].intended-from)
@@ -100,20 +103,24 @@ func (r *reference) checkSchedule() {
 func (r *reference) checkBatches(n node, g *producerGroup, end time.Duration, own []*message) {
 	deadlines := map[int]time.Duration{} // of each producer's previous batch, unless that was full
 	for len(own) > 0 {
-		size := 1 + slices.IndexFunc(append(own[1:len(own):len(own)], &message{leadsBatch: true}), func(m *message) bool { return m.leadsBatch })
+		size := 1 + slices.IndexFunc(append(own[1:len(own):len(own)], &message{leadsBatch: true}), func(m *message) bool {
+			return m.leadsBatch
+		})
 		batch := own[:size]
 		first := own[0]
 		last := own[size-1]
 		bytes := sum(batch, func(m *message) int { return m.bytes })
 		due := min(first.intended+g.linger, end-1)
-		n.require("schedule", last.intended <= due && size <= batchMessages && bytes-last.bytes < batchBytes, "no batch beyond its limits")
+		n.require("schedule", last.intended <= due && size <= batchMessages && bytes-last.bytes < batchBytes,
+			"no batch beyond its limits")
 		n.require("schedule", first.intended > deadlines[first.producer], "no message that would have fitted into the previous batch")
 		deadlines[first.producer] = due
 		if size == batchMessages || bytes >= batchBytes {
 			due = last.intended
 			deadlines[first.producer] = 0
 		}
-		n.require("schedule", !some(batch, func(m *message) bool { return m.scheduled() != due }), fmt.Sprint("a batch at ", due-r.start))
+		n.require("schedule", !some(batch, func(m *message) bool { return m.scheduled() != due }),
+			fmt.Sprint("a batch at ", due-r.start))
 		own = own[size:]
 	}
 }
@@ -124,7 +131,9 @@ func (r *reference) matchArrivals(n node, g *producerGroup, from time.Duration, 
 		if len(sends) > 0 && (sends[0].intended-at).Abs() <= us {
 			sends = sends[1:]
 		} else if ready := r.awake(at); ready < min(r.stop, r.lastReport) {
-			inFlight := count(r.messages, func(m *message) bool { return m.group == g && m.leadsBatch && m.intended < at && m.done >= ready })
+			inFlight := count(r.messages, func(m *message) bool {
+				return m.group == g && m.leadsBatch && m.intended < at && m.done >= ready
+			})
 			n.require("schedule", inFlight >= g.maxInFlight, fmt.Sprint("a send of ", g.name, " at ", at-r.start))
 			m := &message{group: g, generator: -1, intended: at, called: ready, done: ready, outcome: "dropped"}
 			r.dropped = append(r.dropped, slices.Repeat([]*message{m}, g.batch)...)

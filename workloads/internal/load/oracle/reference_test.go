@@ -108,7 +108,8 @@ func (r *reference) timeOf(name string) time.Duration {
 
 func (r *reference) layOutPhases() {
 	r.start, r.stop = r.timeOf("started"), min(r.stopped, r.interrupted) // checkSchedule fails if the start is wrong
-	if r.stop == never {                                                 // the only generator died in the warm-up, and the log lacks when the coordinator noticed that
+	// the only generator died in the warm-up, and the log lacks when the coordinator noticed that
+	if r.stop == never {
 		r.stop = r.died
 		for _, n := range r.run.list("phases") {
 			r.stop = max(r.stop, r.start+time.Duration(n.count("endMillis")+1)*ms-1)
@@ -117,11 +118,14 @@ func (r *reference) layOutPhases() {
 	finished := r.timeOf("finished")
 	r.run.require("finished", r.stop-ms <= finished && finished <= r.returned+ms, "a time after the load")
 	r.run.require("finished", r.stop <= r.died+reportInterval+ms, "an end soon after the death")
-	r.cutShort = min(r.interrupted, r.died) != never || some(r.run.list("thresholds"), func(t node) bool { return t.flag("aborted") })
+	r.cutShort = min(r.interrupted, r.died) != never || some(r.run.list("thresholds"), func(t node) bool {
+		return t.flag("aborted")
+	})
 	from := r.start
 	for _, p := range r.phases {
 		to := from + p.duration
-		if own := where(r.messages, func(m *message) bool { return m.intended >= from }); p.isClosed() && p.messages > 0 && len(own) >= p.messages {
+		if own := where(r.messages, func(m *message) bool { return m.intended >= from }); p.isClosed() && p.messages > 0 &&
+			len(own) >= p.messages {
 			slices.SortStableFunc(own, func(a, b *message) int { return int(a.intended - b.intended) })
 			last := slices.MaxFunc(own[:p.messages], func(a, b *message) int { return int(a.done - b.done) })
 			end := last.done + 1 + phaseEndLead*time.Duration(min(1, len(r.fleet.clocks)))

@@ -120,7 +120,9 @@ func (r *reference) checkServing() {
 
 // hadTroubleInTheEnd reports whether a broker was failing when the load stopped, or has acknowledged nothing since it failed.
 func (r *reference) hadTroubleInTheEnd() bool {
-	if some(r.unplanned, func(f failure) bool { return f.to > r.stop }) || some(r.faults, func(f *fault) bool { return f.to >= r.stop }) {
+	if some(r.unplanned, func(f failure) bool { return f.to > r.stop }) || some(r.faults, func(f *fault) bool {
+		return f.to >= r.stop
+	}) {
 		return true
 	}
 
@@ -145,8 +147,10 @@ func (n node) expectResult(t threshold, v float64, open bool) {
 	open = open || math.IsNaN(v)
 	isProven := t.holds(v) && !open && n.isValid
 	isRefuted := !n.flag("passed") && !n.flag("open")
-	n.require("passed", n.flag("passed") == isProven || tooClose, fmt.Sprint("the opposite: the value is ", v, ", not ", n.text("actual")))
-	n.require("open", isRefuted == (!t.holds(v) && !open) || (!isRefuted && !n.isValid) || tooClose, fmt.Sprint("the opposite: the value is ", v))
+	n.require("passed", n.flag("passed") == isProven || tooClose,
+		fmt.Sprint("the opposite: the value is ", v, ", not ", n.text("actual")))
+	n.require("open", isRefuted == (!t.holds(v) && !open) || (!isRefuted && !n.isValid) || tooClose,
+		fmt.Sprint("the opposite: the value is ", v))
 
 	parts := leadingNumber.FindStringSubmatch(n.text("actual"))
 	if parts == nil {

@@ -170,7 +170,8 @@ func drawScenario(seed uint64) *scenario {
 	}
 	for _, p := range s.producers {
 		if p.kind == "request" {
-			s.consumers = append(s.consumers, &consumerGroup{name: "desk-" + p.name, topic: p.topic, mode: "push", members: 1, options: ", reply: 16B"})
+			s.consumers = append(s.consumers,
+				&consumerGroup{name: "desk-" + p.name, topic: p.topic, mode: "push", members: 1, options: ", reply: 16B"})
 		}
 	}
 	for i := range pick(d, 0, 1, 1, 1, 1, 2, 2, 3) {
@@ -215,15 +216,19 @@ func (s *scenario) drawClientOptions(d dice, g *producerGroup) {
 
 func (s *scenario) drawConsumerOnly(d dice) {
 	s.topics = []topic{{"topic0", pick(d, 1, 1, 2), pick(d, 1, 2, 3)}}
-	s.others = otherSenders{anonymous: pick(d, 0, 1, 1, 3), backlog: pick(d, 0, 200, 1200, 1200), spacing: pick(d, 0, 0, 10*ms, 30*ms)}
+	s.others = otherSenders{
+		anonymous: pick(d, 0, 1, 1, 3), backlog: pick(d, 0, 200, 1200, 1200), spacing: pick(d, 0, 0, 10*ms, 30*ms),
+	}
 	for i := range pick(d, 1, 1, 2) {
 		c := &consumerGroup{
 			name: fmt.Sprint("group", i), topic: "topic0", mode: pick(d, "push", "push", "pull", "orderly", "pop"), members: pick(d, 1, 2),
-			filter: pick(d, "", "", "", "tags"), options: fmt.Sprintf(", threads: %d, processing: %s", pick(d, 1, 4), pick(d, "1ms", "3ms")),
+			filter: pick(d, "", "", "", "tags"), options: fmt.Sprintf(", threads: %d, processing: %s", pick(d, 1, 4),
+				pick(d, "1ms", "3ms")),
 		}
 		c.broadcast, s.consumers = c.mode == "push" && d.chance(0.3), append(s.consumers, c)
 	}
-	for _, name := range pick(d, []string{"first"}, []string{"first", "second"}, []string{"warm-up", "first", "drain"}, []string{"drain"}) {
+	for _, name := range pick(d, []string{"first"}, []string{"first", "second"}, []string{"warm-up", "first", "drain"},
+		[]string{"drain"}) {
 		s.phases = append(s.phases, &phase{name: name, duration: pick(d, 300*ms, sec, 5*sec)})
 	}
 	s.target.admin = pick(d, "full", "full", "full", "none")
@@ -239,8 +244,10 @@ func (s *scenario) drawConsumerOnly(d dice) {
 
 func (s *scenario) drawProducer(d dice, name string) {
 	p := &producerGroup{
-		name: name, count: pick(d, 1, 1, 2), batch: 1, maxInFlight: 4096, timeout: pick(d, 300*ms, sec, 3*sec), predictable: d.chance(0.75),
-		kind: pick(d, "plain", "plain", "plain", "batch", "ordered", "ordered", "timer", "level", "transaction", "request", "priority"),
+		name: name, count: pick(d, 1, 1, 2), batch: 1, maxInFlight: 4096, timeout: pick(d, 300*ms, sec, 3*sec),
+		predictable: d.chance(0.75),
+		kind: pick(d, "plain", "plain", "plain", "batch", "ordered", "ordered", "timer", "level", "transaction",
+			"request", "priority"),
 	}
 	needsOwnTopic := func(p *producerGroup) bool { return p.kind == "request" || p.kind == "priority" }
 	if n := len(s.producers); n == 0 || needsOwnTopic(p) || needsOwnTopic(s.producers[n-1]) || d.chance(0.4) {
@@ -257,11 +264,13 @@ func (s *scenario) drawProducer(d dice, name string) {
 	if p.predictable && d.chance(0.2) {
 		p.maxInFlight = pick(d, 4, 8, 20)
 	}
-	p.options = pick(d, "size: 64B", "size: 20B", "size: {distribution: uniform, from: 60B, to: 300B}", "size: 200B, content: json") +
+	p.options = pick(d, "size: 64B", "size: 20B", "size: {distribution: uniform, from: 60B, to: 300B}",
+		"size: 200B, content: json") +
 		map[string]string{
-			"batch":       fmt.Sprint(", batch: ", p.batch),
-			"ordered":     ", ordered: true, keys: " + pick(d, "{kind: uniform, count: 12}", "{kind: flow, steps: [red, blue], open: 5}"),
-			"timer":       ", delay: " + pick(d, "1s", "{after: {distribution: uniform, from: 100ms, to: 1s}, share: 50%}", "{at: 2s}", "{at: 8s}"),
+			"batch":   fmt.Sprint(", batch: ", p.batch),
+			"ordered": ", ordered: true, keys: " + pick(d, "{kind: uniform, count: 12}", "{kind: flow, steps: [red, blue], open: 5}"),
+			"timer": ", delay: " + pick(d, "1s", "{after: {distribution: uniform, from: 100ms, to: 1s}, share: 50%}",
+				"{at: 2s}", "{at: 8s}"),
 			"level":       ", delay: {level: 1, share: 60%}",
 			"transaction": ", transaction: {commit: 60%, rollback: 20%, unknown: 20%, check: {commit: 50%, rollback: 50%}}",
 			"request":     ", request: true",
@@ -384,7 +393,9 @@ func (s *scenario) drawBacklog(d dice) {
 
 func pauseEvent(c *consumerGroup, at, length time.Duration) event {
 	length = length.Truncate(ms)
-	return event{at: at, what: "pause", group: c.name, length: length, yaml: fmt.Sprintf("pause: {group: %s, for: %s}", c.name, length)}
+	return event{
+		at: at, what: "pause", group: c.name, length: length, yaml: fmt.Sprintf("pause: {group: %s, for: %s}", c.name, length),
+	}
 }
 
 func membersEvent(c *consumerGroup, at time.Duration, n int) event {
@@ -395,11 +406,15 @@ func (s *scenario) drawEvent(d dice, p *phase) {
 	at := d.time(ms, p.duration)
 	what := pick(d, "pause", "members", "rewind", "rewind", "fault")
 	if what == "fault" && !s.hasEvent("kill", "freeze") && p.messages == 0 {
-		e := event{at: d.time(600*ms, p.duration), what: pick(d, "kill", "freeze"), broker: pick(d, s.target.brokers...), length: d.time(200*ms, 2*sec)}
+		e := event{
+			at: d.time(600*ms, p.duration), what: pick(d, "kill", "freeze"), broker: pick(d, s.target.brokers...),
+			length: d.time(200*ms, 2*sec),
+		}
 		e.yaml = fmt.Sprintf("fault: {%s: %s, for: %s}", e.what, e.broker, e.length)
 		p.events = append(p.events, e)
 	}
-	if len(s.consumers) == 0 || some(p.events, func(e event) bool { return (e.at - at).Abs() < 2*ms }) { // run.json tells events apart by time
+	// run.json tells events apart by time
+	if len(s.consumers) == 0 || some(p.events, func(e event) bool { return (e.at - at).Abs() < 2*ms }) {
 		return
 	}
 	switch c := pick(d, s.consumers...); {
@@ -453,7 +468,9 @@ func (s *scenario) drawBehaviour(d dice, length time.Duration) {
 			from = 1
 		}
 		b.failures = append(b.failures,
-			failure{pick(d, "freeze", "kill", "withhold"), pick(d, b.brokers...), span{from, from + d.time(50*ms, pick(d, sec, 2*sec, 6*sec))}})
+			failure{
+				pick(d, "freeze", "kill", "withhold"), pick(d, b.brokers...), span{from, from + d.time(50*ms, pick(d, sec, 2*sec, 6*sec))},
+			})
 	}
 }
 

@@ -18,8 +18,9 @@ func TestCatchUpTracker(t *testing.T) {
 		wasAway           bool
 		want              results.Phase
 	}{
-		"in transit":   {1200, 100, 100, false, results.Phase{TransitMillis: 240}},
-		"behind":       {15_000, 200, 250, false, results.Phase{CatchUp: &results.CatchUp{Millis: 2000, Received: 25_000, Rate: 12_500}}},
+		"in transit": {1200, 100, 100, false, results.Phase{TransitMillis: 240}},
+		"behind": {15_000, 200, 250, false,
+			results.Phase{CatchUp: &results.CatchUp{Millis: 2000, Received: 25_000, Rate: 12_500}}},
 		"never":        {15_000, 200, 200, false, results.Phase{CatchUp: &results.CatchUp{Millis: -1, Received: 39_800, Rate: 10_000}}},
 		"few and old":  {3, 0, 1, false, results.Phase{CatchUp: &results.CatchUp{Millis: 60, Received: 3, Rate: 50}}},
 		"new but away": {3, 1, 1, true, results.Phase{CatchUp: &results.CatchUp{Millis: 60, Received: 3, Rate: 50}}},

@@ -76,7 +76,12 @@ func exportLogs(t *recorder.Tally, broker string) results.Histograms {
 func (m *tallies) counts() map[string]results.OpPoint {
 	t := &m.interval
 	return map[string]results.OpPoint{
-		results.OpSend:     {Count: t.Outcomes[driver.Acked], Errors: t.Errors(), Bytes: t.AckedBytes, OneWay: t.Outcomes[driver.OneWay]},
+		results.OpSend: {
+			Count:  t.Outcomes[driver.Acked],
+			Errors: t.Errors(),
+			Bytes:  t.AckedBytes,
+			OneWay: t.Outcomes[driver.OneWay],
+		},
 		results.OpReply:    {Count: t.Hist[recorder.ReplyLatency].Count(), Errors: m.failedRequests},
 		results.OpReceive:  {Count: t.Received, Bytes: t.ReceivedBytes},
 		results.OpDelivery: {Count: t.DelayedReceived()},

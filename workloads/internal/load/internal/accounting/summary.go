@@ -316,7 +316,9 @@ func (a *Aggregator) samples(log, group, broker string, keep func(phase string) 
 // WritePhaseHistograms passes the histograms of whole phases to write, in total, per broker and per group, until write
 // returns an error. These histograms cannot be derived from the interval logs, because an interval includes results that
 // belong to an earlier phase.
-func (a *Aggregator) WritePhaseHistograms(write func(log string, from, to time.Time, h *hdrhistogram.Histogram) error) (err error) {
+func (a *Aggregator) WritePhaseHistograms(
+	write func(log string, from, to time.Time, h *hdrhistogram.Histogram) error,
+) (err error) {
 	for i, phase := range a.timeline.Phases {
 		from, to := a.timeline.Bounds(i)
 		writeTally := func(group, broker string, t *recorder.Tally) {

@@ -19,7 +19,8 @@ func TestNegativeTimesAreCounted(t *testing.T) {
 	var all recorder.Tally
 	r.Collect(func(_, _ int, _ string, t *recorder.Tally) { all.Add(t) })
 	op := deliveryOperations("", &all, 0, 0)[0]
-	if op.NegativeTime != 1 || op.Count != 3 || op.Bytes != 300 || op.Latency.Count != 2 || op.Latency.Min < 2990 || op.Latency.Max < 71_900_000_000 {
+	if op.NegativeTime != 1 || op.Count != 3 || op.Bytes != 300 || op.Latency.Count != 2 || op.Latency.Min < 2990 ||
+		op.Latency.Max < 71_900_000_000 {
 		t.Errorf("operation %+v", op)
 	}
 }

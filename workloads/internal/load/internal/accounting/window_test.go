@@ -33,7 +33,10 @@ func twoGroups(requests bool, thresholds ...workloads.Threshold) judgedWindows {
 			{Name: "drain", Duration: 10 * time.Second, Drain: true},
 		},
 	}
-	return judgedWindows{New(Config{Layout: layout.New(layout.Config{Plan: plan, Generators: 1}), Timeline: layout.NewTimeline(plan)}), judge.New(plan, 0)}
+	return judgedWindows{
+		New(Config{Layout: layout.New(layout.Config{Plan: plan, Generators: 1}), Timeline: layout.NewTimeline(plan)}),
+		judge.New(plan, 0),
+	}
 }
 
 func (w judgedWindows) end(at time.Duration, last bool) {
@@ -98,7 +101,8 @@ func TestWindowsEndWithTheirPhase(t *testing.T) {
 		w.addTally(1, 0, "b", &responses)
 		w.end(until.seconds*time.Second, until.seconds == 25)
 	}
-	if got, want := w.result(0), (results.Threshold{Actual: "0.10% in the 5s until 15s", Passed: true}); got.Actual != want.Actual || got.Passed != want.Passed {
+	if got, want := w.result(0), (results.Threshold{Actual: "0.10% in the 5s until 15s", Passed: true}); got.Actual != want.Actual ||
+		got.Passed != want.Passed {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 }
@@ -119,7 +123,8 @@ func TestWindowsWithoutSuccesses(t *testing.T) {
 		{0, 0, results.Threshold{Actual: "1 ms in the 4s until 9s", Passed: true}},
 	} {
 		w := twoGroups(true, windowed("", "p90", "<=", 2000, "us", 4*time.Second))
-		requested := recorder.Tally{Used: true, Outcomes: [driver.NumOutcomes]int64{driver.Acked: 50, driver.Rejected: 50}} // is in no latency of sends
+		// is in no latency of sends
+		requested := recorder.Tally{Used: true, Outcomes: [driver.NumOutcomes]int64{driver.Acked: 50, driver.Rejected: 50}}
 		for i, n := range []struct{ acked, rejected int }{{100, 0}, {c.acked, c.rejected}, {100, 0}} {
 			var s recorder.Tally
 			for range n.acked {

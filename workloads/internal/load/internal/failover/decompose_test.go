@@ -84,7 +84,9 @@ func (p *scenario) observe() *observations {
 		now := requested + trip
 		tell(now, func() { s.recordRoute(requested, now, p.routed(now)) })
 		tell(now, func() {
-			r := driver.Replicas{Master: oldMaster, All: []driver.Replica{{Address: oldMaster, Alive: now < p.detected}, {Address: newMaster, Alive: true}}}
+			r := driver.Replicas{
+				Master: oldMaster, All: []driver.Replica{{Address: oldMaster, Alive: now < p.detected}, {Address: newMaster, Alive: true}},
+			}
 			if now >= p.elected {
 				r.Master = newMaster
 			}
@@ -169,37 +171,57 @@ func TestDecompose(t *testing.T) {
 		steps map[string]int64 // ms
 	}{
 		"killed": {
-			scenario{dead: 0, back: never, detected: 200 * ms, elected: 250 * ms, switched: 300 * ms, published: 400 * ms, learned: 2000 * ms, hidden: 1500 * ms, end: 5 * time.Second},
+			scenario{
+				dead: 0, back: never, detected: 200 * ms, elected: 250 * ms, switched: 300 * ms, published: 400 * ms,
+				learned: 2000 * ms, hidden: 1500 * ms, end: 5 * time.Second,
+			},
 			map[string]int64{
 				"detect": 201, "elect": 50, "switch": 50, "publish": 100, "connect": 0, "learn": 1599, "acknowledge": 10,
 				"server": 401, "read": 1500, "client": 2010, "consume": 2010,
 			},
 			map[string]int64{
-				"silent": 0, "detected": 201, "elected": 251, "switched": 301, "published": 401, "served": 401, "learned": 2000, "acknowledged": 2010, "consumed": 2010,
+				"silent": 0, "detected": 201, "elected": 251, "switched": 301, "published": 401, "served": 401, "learned": 2000,
+				"acknowledged": 2010, "consumed": 2010,
 			},
 		},
 		"frozen, and sends hang": {
-			scenario{dead: 0, back: never, detected: 9000 * ms, elected: 9000 * ms, switched: 9500 * ms, published: 9600 * ms, learned: 10000 * ms, hang: 3 * time.Second, end: 20 * time.Second},
+			scenario{
+				dead: 0, back: never, detected: 9000 * ms, elected: 9000 * ms, switched: 9500 * ms, published: 9600 * ms,
+				learned: 10000 * ms, hang: 3 * time.Second, end: 20 * time.Second,
+			},
 			map[string]int64{
 				"detect": 9001, "elect": 0, "switch": 500, "publish": 100, "connect": 0, "learn": 399, "acknowledge": 10,
 				"server": 9601, "read": 9603, "client": 10010, "consume": 10010,
 			},
 			map[string]int64{
-				"silent": 0, "detected": 9001, "elected": 9001, "switched": 9501, "published": 9601, "served": 9601, "learned": 10000, "acknowledged": 10010, "consumed": 10010,
+				"silent": 0, "detected": 9001, "elected": 9001, "switched": 9501, "published": 9601, "served": 9601,
+				"learned": 10000, "acknowledged": 10010, "consumed": 10010,
 			},
 		},
 		"an orderly stop hands over first": {
-			scenario{dead: 500 * ms, back: never, detected: 600 * ms, elected: 100 * ms, switched: 200 * ms, published: 300 * ms, learned: 500 * ms, end: 5 * time.Second},
+			scenario{
+				dead: 500 * ms, back: never, detected: 600 * ms, elected: 100 * ms, switched: 200 * ms, published: 300 * ms,
+				learned: 500 * ms, end: 5 * time.Second,
+			},
 			map[string]int64{"server": 1, "read": 3, "client": 0, "consume": 0},
 			map[string]int64{"elected": 101, "switched": 201, "published": 301, "detected": 601},
 		},
 		"killed, and once more": {
-			scenario{dead: 0, back: never, detected: 20 * ms, elected: 20 * ms, switched: 20 * ms, published: 20 * ms, learned: 20 * ms, away: 3000 * ms, end: 8 * time.Second},
-			map[string]int64{"detect": 21, "elect": 0, "switch": 0, "publish": 0, "connect": 0, "learn": 0, "acknowledge": 9, "server": 21, "read": 23, "client": 30, "consume": 30},
+			scenario{
+				dead: 0, back: never, detected: 20 * ms, elected: 20 * ms, switched: 20 * ms, published: 20 * ms, learned: 20 * ms,
+				away: 3000 * ms, end: 8 * time.Second,
+			},
+			map[string]int64{
+				"detect": 21, "elect": 0, "switch": 0, "publish": 0, "connect": 0, "learn": 0, "acknowledge": 9, "server": 21,
+				"read": 23, "client": 30, "consume": 30,
+			},
 			map[string]int64{"silent": 0, "served": 21, "acknowledged": 30},
 		},
 		"nobody takes over": {
-			scenario{dead: 0, back: 1000 * ms, detected: never, elected: never, switched: never, published: never, learned: never, end: 5 * time.Second},
+			scenario{
+				dead: 0, back: 1000 * ms, detected: never, elected: never, switched: never, published: never, learned: never,
+				end: 5 * time.Second,
+			},
 			map[string]int64{"server": 1001, "read": 1003, "client": 1010, "consume": 1010, "connect": 1001, "learn": 0, "acknowledge": 9},
 			map[string]int64{"silent": 0, "served": 1001, "learned": 1000, "acknowledged": 1010, "consumed": 1010},
 		},
@@ -242,7 +264,9 @@ func TestThresholdsOfFaults(t *testing.T) {
 		action string
 		back   time.Duration
 	}{{"kill", 300 * ms}, {"kill", 1000 * ms}, {"kill", 200 * ms}, {"stop", never}, {"stop", 200 * ms}} {
-		o := scenario{back: one.back, detected: never, elected: never, switched: never, published: never, learned: never, end: 2 * time.Second}
+		o := scenario{
+			back: one.back, detected: never, elected: never, switched: never, published: never, learned: never, end: 2 * time.Second,
+		}
 		f := o.decompose(one.action)
 		if ended := f.Step(results.StepAcknowledged) != nil; ended != (one.back != never) {
 			t.Errorf("%s, back after %s: acknowledged again: %v", one.action, one.back, ended)
@@ -262,12 +286,14 @@ func TestThresholdsOfFaults(t *testing.T) {
 		{"stop", "client", 9e6, "an outage that did not end", false}, {"stop", "consume", 9e6, "an outage that did not end", false},
 		{"freeze", "server", 9e6, "not measured", false},
 	} {
-		plan.Thresholds = append(plan.Thresholds, workloads.Threshold{Text: c.fault, Fault: c.fault, Metric: c.gap, Cmp: "<=", Value: c.limit, Unit: "us"})
+		plan.Thresholds = append(plan.Thresholds,
+			workloads.Threshold{Text: c.fault, Fault: c.fault, Metric: c.gap, Cmp: "<=", Value: c.limit, Unit: "us"})
 		want = append(want, results.Threshold{Expression: c.fault, Actual: c.actual, Passed: c.passed, Open: c.fault == "freeze"})
 	}
 	c := judge.Case{Plan: plan, Run: run}
 	for i, threshold := range plan.Thresholds {
-		if diff := cmp.Diff(want[i], c.Threshold(threshold), cmpopts.IgnoreFields(results.Threshold{}, "ActualCode", "Advice")); diff != "" {
+		if diff := cmp.Diff(want[i], c.Threshold(threshold),
+			cmpopts.IgnoreFields(results.Threshold{}, "ActualCode", "Advice")); diff != "" {
 			t.Errorf("(-want +got):\n%s", diff)
 		}
 	}

@@ -74,7 +74,9 @@ func (a *recentAcks) add(m *driver.Message, r *driver.Result) {
 	if a.broker != r.Broker {
 		a.broker = strings.Clone(r.Broker)
 	}
-	one := ack{m.Producer, m.Sequence, m.Messages(), Location{int(m.TopicIndex), driver.Queue{Broker: a.broker, ID: r.Queue}, r.Offset}}
+	one := ack{
+		m.Producer, m.Sequence, m.Messages(), Location{int(m.TopicIndex), driver.Queue{Broker: a.broker, ID: r.Queue}, r.Offset},
+	}
 	if len(a.ring) < maxRecentAcks {
 		a.ring = append(a.ring, one)
 		return

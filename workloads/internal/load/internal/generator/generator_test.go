@@ -76,8 +76,9 @@ func parsePlan(t testing.TB, workload string) *workloads.Plan {
 func idleGenerator(t testing.TB, plan *workloads.Plan, c clock.Clock) *Generator {
 	t.Helper()
 	g := New(Config{
-		Layout: layout.New(layout.Config{Plan: plan, RunID: "run", Generators: 1}), Driver: new(loopback), Protocol: rocketmq.Protocol{},
-		Clock: c, Log: slog.New(slog.DiscardHandler),
+		Layout: layout.New(layout.Config{Plan: plan, RunID: "run", Generators: 1}), Driver: new(loopback),
+		Protocol: rocketmq.Protocol{},
+		Clock:    c, Log: slog.New(slog.DiscardHandler),
 	})
 	t.Cleanup(g.Close)
 	must(t, g.Prepare(t.Context(), Preparation{Groups: make([]Group, len(plan.Consumers))}))
@@ -97,7 +98,9 @@ func manualGenerator(t *testing.T, workload string) (g *Generator, advance func(
 // account gives g a member that receives all messages, and returns an aggregator to which round adds g's next report.
 func account(t *testing.T, g *Generator) (a *accounting.Aggregator, round func(tallies bool)) {
 	g.cfg.Driver.(*loopback).handle = newMember(g.groups[0], Member{}).handle
-	a = accounting.New(accounting.Config{Layout: g.cfg.Layout, Timeline: g.clock.Timeline, Protocol: g.cfg.Protocol, Errors: new(recorder.Errors)})
+	a = accounting.New(accounting.Config{
+		Layout: g.cfg.Layout, Timeline: g.clock.Timeline, Protocol: g.cfg.Protocol, Errors: new(recorder.Errors),
+	})
 	a.Start(g.clock.Start)
 	return a, func(tallies bool) {
 		r, err := g.Report(t.Context(), observation.Request{At: g.clock.Elapsed(), Tallies: tallies})

@@ -27,7 +27,8 @@ func TestGuardDeclinesForeignMessages(t *testing.T) {
 		member := newMember(g.groups[0], Member{})
 		member.cancelProcessing()
 		err := member.handleGuarded(&driver.Received{Body: m.Body, Stored: time.Now()})
-		if stopped := g.reporter.report(observation.Request{}, false).Declined != nil; !errors.Is(err, want) || stopped != (want != nil) {
+		if stopped := g.reporter.report(observation.Request{}, false).Declined != nil; !errors.Is(err, want) ||
+			stopped != (want != nil) {
 			t.Errorf("a message of %s: %v, stopped: %v", sender, err, stopped)
 		}
 	}

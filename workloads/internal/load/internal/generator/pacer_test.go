@@ -13,7 +13,8 @@ import (
 // TestKeyed: only groups that keep their keys in order send each key to one queue.
 func TestKeyed(t *testing.T) {
 	t.Parallel()
-	g, _ := manualGenerator(t, "producers: {a: {ordered: true, keys: uniform}, b: {keys: uniform}}\nphases: {p: {duration: 1s, arrivals: {a: 1/s, b: 1/s}}}")
+	g, _ := manualGenerator(t,
+		"producers: {a: {ordered: true, keys: uniform}, b: {keys: uniform}}\nphases: {p: {duration: 1s, arrivals: {a: 1/s, b: 1/s}}}")
 	if !g.pacers[0].keyed || g.pacers[1].keyed {
 		t.Errorf("keys share a queue: %v in the ordered group, %v in the other", g.pacers[0].keyed, g.pacers[1].keyed)
 	}
@@ -64,7 +65,8 @@ func TestMaxNamesTheGenerator(t *testing.T) {
 func BenchmarkPacer(b *testing.B) {
 	for _, kind := range []workloads.ContentKind{workloads.ContentZero, workloads.ContentRandom, workloads.ContentJSON} {
 		b.Run(string(kind), func(b *testing.B) {
-			plan := parsePlan(b, "producers: {p: {count: 8, size: 1KiB}}\nphases: {a: {duration: 1h, arrivals: {rate: 1000000/s, process: poisson}}}")
+			plan := parsePlan(b,
+				"producers: {p: {count: 8, size: 1KiB}}\nphases: {a: {duration: 1h, arrivals: {rate: 1000000/s, process: poisson}}}")
 			plan.Producers[0].Content = workloads.Content{Kind: kind, Template: `{"n":{{sequence}}}`}
 			g := idleGenerator(b, plan, nil)
 			p := g.pacers[0]

@@ -45,7 +45,9 @@ type source struct {
 	firstClosed, closedLoopSends int64
 }
 
-func newSource(group int, l *layout.Layout, sh shard, c *clock.Run, o *observer, quotas []*quota, timerSkew time.Duration) *source {
+func newSource(
+	group int, l *layout.Layout, sh shard, c *clock.Run, o *observer, quotas []*quota, timerSkew time.Duration,
+) *source {
 	p := &l.Plan.Producers[group]
 	s := &source{
 		layout:          l,

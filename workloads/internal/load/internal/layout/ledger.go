@@ -112,7 +112,9 @@ func (l *Layout) ledgerGroups() []ledger.Group {
 
 // ChecksOrder reports whether a producer is ordered or a threshold refers to order.
 func ChecksOrder(plan *workloads.Plan) bool {
-	return slices.ContainsFunc(plan.Thresholds, func(t workloads.Threshold) bool { return t.Op == "" && t.Metric == "outOfOrder" }) ||
+	return slices.ContainsFunc(plan.Thresholds, func(t workloads.Threshold) bool {
+		return t.Op == "" && t.Metric == "outOfOrder"
+	}) ||
 		slices.ContainsFunc(plan.Producers, func(p workloads.Producer) bool { return p.Ordered })
 }
 

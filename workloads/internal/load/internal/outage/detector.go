@@ -185,7 +185,12 @@ func (d *Detector) Finish(measured ...string) ([]results.LiveEvent, []results.Ou
 
 func (d *Detector) keep(o results.Outage) {
 	if o.EndMillis() > d.MeasuredFrom.Milliseconds() {
-		d.totals[o.Clients] = d.totals[o.Clients].Plus(results.OutageTotals{Count: 1, MaxMillis: o.Millis, TotalMillis: o.Millis, Open: o.Open})
+		d.totals[o.Clients] = d.totals[o.Clients].Plus(results.OutageTotals{
+			Count:       1,
+			MaxMillis:   o.Millis,
+			TotalMillis: o.Millis,
+			Open:        o.Open,
+		})
 	}
 	d.outages = append(d.outages, o)
 	if len(d.outages) > results.MaxOutages {

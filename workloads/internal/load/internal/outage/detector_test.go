@@ -130,8 +130,9 @@ var scenarios = map[string]scenario{
 	"replaced before the first timeout": {
 		change: func(s *send) { s.fail(10*sec, 12*sec, driver.Timeout) }, want: "pa 10000+2000±10 ca 10000+2000±10",
 	},
-	"at a low rate": {every: 500 * ms, change: func(s *send) { s.fail(9500*ms, 15500*ms, driver.Timeout) }, want: "pa 10000+6000±1000 ca 10000+6000±1000"},
-	"killed":        {change: func(s *send) { s.fail(10*sec, 10300*ms, driver.Unsent) }, want: "pa 10000+300±10 ca 10000+300±10"},
+	"at a low rate": {every: 500 * ms, change: func(s *send) { s.fail(9500*ms, 15500*ms, driver.Timeout) },
+		want: "pa 10000+6000±1000 ca 10000+6000±1000"},
+	"killed": {change: func(s *send) { s.fail(10*sec, 10300*ms, driver.Unsent) }, want: "pa 10000+300±10 ca 10000+300±10"},
 	"killed for good": {
 		change: func(s *send) { s.fail(10*sec, never, driver.Unsent) }, want: "pa 10000+19990±10 open ca 10000+19990±10 open",
 	},
@@ -266,11 +267,12 @@ func TestScenarios(t *testing.T) {
 
 func TestLongRunIsBounded(t *testing.T) {
 	t.Parallel()
-	d, _ := scenario{every: 50 * ms, length: 1200 * sec, prepare: func(d *Detector) { d.MeasuredFrom = 20 * sec }, change: func(s *send) {
-		if at := s.called % (2 * sec); at >= sec && at < 1500*ms {
-			s.fail(0, never, driver.Unsent)
-		}
-	}}.run()
+	d, _ := scenario{every: 50 * ms, length: 1200 * sec, prepare: func(d *Detector) { d.MeasuredFrom = 20 * sec },
+		change: func(s *send) {
+			if at := s.called % (2 * sec); at >= sec && at < 1500*ms {
+				s.fail(0, never, driver.Unsent)
+			}
+		}}.run()
 	if n := len(find(d.sends, "a").silences); n > 600 {
 		t.Errorf("%d silences are kept", n)
 	}

@@ -74,11 +74,13 @@ func TestBatchesCountMessages(t *testing.T) {
 	r.PacerLane(0).RecordLateness(0, time.Millisecond, 5)
 	r.PacerLane(0).RecordDrop(0, 5, 0, false)
 	s.RecordResult(m, &driver.Result{}, time.UnixMilli(3), m.Phase)
-	s.RecordResult(m, &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[REJECTREQUEST]system busy"}, time.UnixMilli(7), m.Phase)
+	s.RecordResult(m, &driver.Result{Outcome: driver.Busy, Code: 2, Remark: "[REJECTREQUEST]system busy"},
+		time.UnixMilli(7), m.Phase)
 	got := collected(r, 1, 1).At(0, 0)
 	counts := []int64{
 		got.Outcomes[driver.Acked], got.Outcomes[driver.Busy], got.Outcomes[driver.Dropped], got.Errors(), got.AckedBytes,
-		got.Hist[SendLatency].Count(), got.Hist[SendService].Count(), got.Hist[SendError].Count(), got.Hist[Lateness].Count(), got.Sends,
+		got.Hist[SendLatency].Count(), got.Hist[SendService].Count(), got.Hist[SendError].Count(),
+		got.Hist[Lateness].Count(), got.Sends,
 	}
 	if diff := cmp.Diff([]int64{5, 5, 5, 10, 100, 5, 5, 5, 5, 1}, counts); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -99,10 +101,14 @@ func TestRequestsAndDelays(t *testing.T) {
 	f := collected(r, 1, 2)
 	sent := f.At(0, 0)
 	got := f.At(0, 1)
-	if sent.Hist[ReplyLatency].Max() != 5003 || sent.Hist[ReplyService].Count() != 1 || sent.Hist[SendLatency] != nil || sent.Hist[SendError].Count() != 1 {
+	if sent.Hist[ReplyLatency].Max() != 5003 || sent.Hist[ReplyService].Count() != 1 || sent.Hist[SendLatency] != nil ||
+		sent.Hist[SendError].Count() != 1 {
 		t.Errorf("requests: %d replies up to %d µs", sent.Hist[ReplyLatency].Count(), sent.Hist[ReplyLatency].Max())
 	}
-	counts := []int64{got.Received, got.ReceivedBytes, got.Hist[DeliveryError].Count(), got.Hist[deliveryEarly].Count(), got.Negative[DeliveryError], got.Hist[ReceiveLatency].Count()}
+	counts := []int64{
+		got.Received, got.ReceivedBytes, got.Hist[DeliveryError].Count(), got.Hist[deliveryEarly].Count(),
+		got.Negative[DeliveryError], got.Hist[ReceiveLatency].Count(),
+	}
 	if diff := cmp.Diff([]int64{3, 30, 1, 1, 1, 1}, counts); diff != "" {
 		t.Errorf("deliveries (-want +got):\n%s", diff)
 	}
@@ -153,7 +159,8 @@ func TestRecorderFreesEndedPhases(t *testing.T) {
 	for phase := range phases {
 		for interval := range 4 {
 			for i := range 8 {
-				r.Lane(i, 0).RecordDelivery(phase, phase, &ledger.FirstDelivery{Bytes: 1, Latency: time.Duration(interval+i) * time.Millisecond})
+				r.Lane(i, 0).RecordDelivery(phase, phase,
+					&ledger.FirstDelivery{Bytes: 1, Latency: time.Duration(interval+i) * time.Millisecond})
 			}
 			r.Collect(take)
 			most = max(most, alive())
